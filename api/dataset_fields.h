@@ -266,7 +266,9 @@
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
 	X(WRITE_STREAM_FILES, "spec.write.streamFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
-	  "Glob patterns of files that keep a killed writer's output (default: common logs; the item +defaults keeps those).")     \
+	  "Glob patterns of logs, which are uploaded while open (default: common names; the item +defaults keeps those).")         \
+	X(WRITE_ATOMIC_FILES, "spec.write.atomicFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
+	  "Glob patterns of files that a killed rewrite leaves unchanged (default: checkpoints; the item +defaults keeps those).") \
 	X(WRITE_COMMIT_DIRECTORIES, "spec.write.commitDirectories", TEXTS, NULL, 0, 16, "glob", ACTED,                             \
 	  "Glob patterns of directories that a new cluster hides until their first commit file is stored.")                        \
 	X(WRITE_SCOPES, "spec.write.scopes", TEXTS, NULL, 0, 16, "glob", ACTED,                                                    \

@@ -85,7 +85,7 @@ struct common_options {
 	const char *after, *interval, *updates, *namespace_, *listen, *listen_fd, *keys, *tls_cert,
 		*tls_key; /* the same */
 	bool merge, dry_run, raw, pin;
-	bool retry, discard, consistent;
+	bool retry, restore, discard, consistent;
 	bool cluster, detach, names_only, json, long_form, recursive, force, objects, conflicts, tasks, yes,
 		help;
 	const char *operand;                       /* NULL: none */

@@ -58,6 +58,8 @@
 	  "leftovers", flag, force)                                                                          \
 	X(RETRY, 0, "retry", NULL, "pending", "", "try the change at PATH again now", "pending", flag,       \
 	  retry)                                                                                             \
+	X(RESTORE, 0, "restore", NULL, "pending", "",                                                        \
+	  "replace the file at PATH by the copy that a killed writer has left", "pending", flag, restore)    \
 	X(FORCE, 0, "force", NULL, "pending", "",                                                            \
 	  "with --retry: do not wait for earlier files; with --discard: release what waits for it",          \
 	  "pending", flag, force)                                                                            \

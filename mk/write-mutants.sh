@@ -28,7 +28,7 @@ mutant() { # NAME TEST FILE SED-SCRIPT
 	fi
 }
 
-mutant tags-survive-a-restore 'newer_objects*' cache-node/write/upload/upload.c 's/ ^ (uint64_t)restored_ns;/;/'
+mutant tags-survive-a-restore 'newer_objects*' cache-node/write/mirror/late_uploads.c 's/ ^ (uint64_t)restored_ns;/;/'
 mutant no-order 'the_store_always*' \
 	common/namespace/changes/order.c 's/if (c->forced || path_ends_with(c->path, "\/") ||/if (true ||/'
 mutant delete-before-copy 'renames*' common/namespace/changes/plan.c 's/if (!d.on)$/if (!d.on || d.reason == NS_WAIT(FOR_READER))/; s/return unlinked ? plan/return unlinked \&\& false ? plan/'
@@ -89,6 +89,7 @@ mutant delegation-late-rename 'a_late*' common/namespace/delegated_tree.c 's/q->
 mutant delegation-late-chmod 'the_chmod*' common/namespace/tree/names.c 's/ || !seen)/ || seen || !seen)/'
 mutant delegation-late-holder 'a_damaged_last*' $node/recovery.c 's/d->take_over_ns = clock_mono_ns();/d->take_over_ns = d->return_ns;/'
 mutant delegation-late-replica 'a_damaged_last*' $node/recovery.c 's/clock_mono_ns() < d->return_ns/false/'
+mutant delegation-exclusive-stays-here 'an_exclusive*' $node/holder.c 's/&& q->exclusive ?/\&\& false ?/'
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
 
@@ -126,6 +127,14 @@ mutant removal-opens-early 'a_wider*' common/namespace/changes/plan.c 's/(d && d
 mutant removal-swept 'granted*' common/namespace/sweep.c 's/inode_get(t, n->parent)))$/NULL))/'
 mutant removal-no-survey 'an_open*' common/namespace/delegated_tree.c 's/add_openers(tree, grant->openers)/add_openers(tree, \&(NsOpeners){0})/'
 
+simulation=$build/cache-node/write/databases_test.o
+joint=common/namespace/changes/joint_claims.c
+mutant database-sent-alone 'a_flush*' common/namespace/upload/claim.c 's/ || joint_claim(t, c, prepare))/)/'
+mutant database-keeps-its-age 'a_flush*' $joint 's/share_age(c, since_ns);//'
+mutant database-sent-late 'a_flush*' common/namespace/sharing/commit.c 's/joint_is_needed(t, own, n)/false/'
+mutant database-journal-only-logged 'a_flush*' $joint 's/return d && !delegation_is_overdue/return !d \&\& d \&\& !delegation_is_overdue/'
+mutant database-waits-in-a-cycle 'the_order*' $joint 's/takes_part(partner) && !plan_leads_to(t, partner, c)/takes_part(partner)/'
+
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
 mutant fuse-no-o-sync 'only_its*' $fuse/files.c 's/!(in->flags & O_DSYNC)/in->size/'
@@ -137,6 +146,23 @@ mutant fuse-torn-appends 'appends*' $fuse/handles.c 's/== O_WRONLY)$/== O_WRONLY
 mutant fuse-no-spool 'waiting*' $fuse/dispatch.c 's/>= d->buffers_max - readers_max(d))/> d->buffers_max)/'
 mutant fuse-file-won-twice 'races*' $fuse/node_ids.c 's/+= NEXT_FILE_ID/+= 0/'
 mutant fuse-directory-won-twice 'races*' $fuse/node_ids.c 's/== held_id ||/== held_id + 1 ||/'
+
+disk_wraps=$(sed -n 's/^WRAP_DISK(\(.*\));$/-Xlinker --wrap=\1/p' cache-node/write/test_disk.h cache-node/write/disk_faults_test.c | tr '\n' ' ')
+simulation="$build/cache-node/write/disk_faults_test.o $disk_wraps"
+staging=cache-node/write/staging
+export LARDER_STRIDE=1
+mutant disk-refused-blob-is-forgotten 'late_records*' $node/sender.c 's/^\treturn r ? volume_fail(v, "cannot set the data/\treturn r \&\& false ? volume_fail(v, "cannot set the data/'
+mutant disk-refusal-is-reported-once 'late_records*' $node/recovery.c 's/known->has_refusal ? d->applied : known->sequence/known->sequence/'
+mutant disk-unreadable-log-is-lost 'the_log_is_sent*' $staging/log.c 's/return r && r != -ENOENT ? fail_to_read/return r \&\& r != -EIO ? fail_to_read/'
+mutant disk-unread-log-is-salvaged 'discarding*' $staging/log.c 's/return r ? r : visit_segment/return r ? 0 : visit_segment/'
+mutant disk-listing-ends-at-an-error 'the_log_is_sent*' $staging/blobs.c 's/r = !e ? -errno :/r = !e ? 0 :/'
+mutant disk-forgotten-log-goes 'forgotten*' $node/recovery.c 's/else if (!r && !known)/else if (!r \&\& false)/'
+mutant disk-restore-sorted-early 'restore_leaves_orphans_of*' $staging/collect.c 's/r = !sees_all ? -EAGAIN/r = !sees_all \&\& false ? -EAGAIN/'
+mutant disk-gate-ignores-restores 'restore_leaves*' $staging/delete.c 's/if (!p->restored_ns || restore_is_sorted/if (p->dataset || restore_is_sorted/'
+mutant disk-gate-takes-failed-checkpoint 'discarding*' $staging/delete.c 's/!written && !synced ?/!written || !synced ?/'
+mutant disk-gate-takes-failed-link 'late_records*' $staging/delete.c 's/!= 0 && errno != EEXIST)$/!= 0 \&\& errno == EXDEV)/'
+mutant disk-gate-takes-unsynced-orphan 'late_records*' $staging/delete.c 's/blob < 0 || fdatasync(blob) != 0/blob < 0/'
+mutant disk-gate-prunes-logs 'pruning*' $staging/delete.c 's/return is_segment(name) ? -EPERM : is_blob/return is_blob/'
 
 simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps
 mutant fleet-full-peer-blocks 'a_checkpoint*' cache-node/write/file/placement.c 's/(r != -ENOSPC || can_wait_for_upload(v))/r != -ENOSPC/'

@@ -82,6 +82,16 @@ int deletion_run(struct masters *m, char *dataset, bool discard, int64_t timeout
 	return r ? r : delete_record(m, dataset, true, end_ns, err);
 }
 
+int deletion_run_if_empty(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
+{
+	int64_t end_ns = clock_mono_ns() + timeout_ns;
+	int r = delete_record(m, dataset, false, end_ns, err);
+
+	if (r == -ENOTEMPTY) /* so it is not mounted */
+		r = deletion_run_if_unused(m, dataset, end_ns - clock_mono_ns(), err);
+	return r == -ENOTEMPTY ? err_set(err, r, "its Scratch files are in no store") : r;
+}
+
 int deletion_run_if_unused(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err)
 {
 	int64_t end_ns = clock_mono_ns() + timeout_ns;

@@ -28,8 +28,11 @@ MUST_CHECK int deletion_seal(struct masters *m, char *dataset, int64_t timeout_n
 MUST_CHECK int deletion_run(struct masters *m, char *dataset, bool discard, int64_t timeout_ns,
 			    struct err *err);
 
-/* Seals and deletes a writable dataset that has never held a file; else -ENOTEMPTY. Only after PutDataset has answered -EEXIST,
- * because older masters ignore the condition. */
+/* Seals and deletes a Scratch dataset that is not mounted, if it has no files; else -ENOTEMPTY. */
+[[nodiscard]] int deletion_run_if_empty(struct masters *m, char *dataset, int64_t timeout_ns,
+					struct err *err);
+
+/* Seals and deletes a writable dataset that has never held a file, or from format 7 on has none now; else -ENOTEMPTY. */
 MUST_CHECK int deletion_run_if_unused(struct masters *m, char *dataset, int64_t timeout_ns, struct err *err);
 
 #endif

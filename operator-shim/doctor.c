@@ -182,7 +182,7 @@ int doctor_run(const struct doctor_options *o, FILE *out, FILE *errors)
 		if (!o->listed)
 			fuse_probe(&offer);
 		if (offer.asked)
-			doctor_note_kernel(offer.flags2);
+			doctor_note_kernel(offer.flags2, false);
 		open_roots(&d);
 		rc = become(o, errors);
 	}

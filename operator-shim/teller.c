@@ -181,7 +181,7 @@ static int delete_dataset(struct teller *t, const struct reconcile_action *a, st
 			name, human_amount(found.tags, "tag").text);
 		return err_set(err, -ENOTEMPTY, "it has tags");
 	}
-	r = found.is_scratch ? err_set(err, -ENOTEMPTY, "its Scratch files are in no store")
+	r = found.is_scratch ? deletion_run_if_empty(t->masters, name, CALL_NS, err)
 			     : deletion_run(t->masters, name, t->discards, CALL_NS, err);
 	if (r == -ENOTEMPTY && (a->is_replaced || found.is_scratch))
 		(void)err_set(&t->obstacle, r,

@@ -29,7 +29,7 @@ cp -a "%{tree}/." "%{buildroot}"
 %post
 getent passwd larder >/dev/null || useradd --system --user-group --home-dir /nonexistent --shell /usr/sbin/nologin larder
 [ ! -d /run/systemd/system ] || systemctl daemon-reload
-# Up to 0.5.0, every user could use a mount.
+# Up to 0.6.0, every user could use a mount whose Dataset has spec.access.
 if [ "$1" -gt 1 ]; then
 	for file in /etc/larder/*.env; do
 		if grep -qs -e --mount "$file" && ! grep -q -e --allow-other "$file"; then

@@ -226,7 +226,7 @@ static void register_node(struct client node)
 	Larder__V1__RegisterRequest q = LARDER__V1__REGISTER_REQUEST__INIT;
 	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 
-	node_info_set_protocol(&info);
+	info.protocol = PROTOCOL_CURRENT;
 	q.info = &info;
 	q.instance = q.capacity_bytes = 1;
 	protobuf_c_message_free_unpacked(

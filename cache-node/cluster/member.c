@@ -62,7 +62,7 @@ static int register_node(struct member *m, int64_t timeout_ns, int64_t *ret_next
 	if (m->c.chunks)
 		info.chunk_address = (char *)(uintptr_t)m->c.chunks;
 	info.version = version;
-	node_info_set_protocol(&info);
+	info.protocol = PROTOCOL_CURRENT;
 	if (m->c.peers)
 		info.data_address = (char *)(uintptr_t)m->c.peer_address;
 	(void)pthread_mutex_lock(&m->lock);

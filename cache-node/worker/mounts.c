@@ -52,7 +52,7 @@ struct mount_point {
 	uint32_t gid;
 	bool force_gid;
 	uint32_t overlay_mode, overlay_uid;
-	bool is_pinned, is_private;
+	bool is_pinned, is_private, admits_group;
 	uint32_t private_uid;
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
@@ -586,6 +586,8 @@ static uint32_t privacy_features(const struct mount_point *p)
 {
 	if (!p->is_private)
 		return 0;
+	if (p->admits_group)
+		return SHM_PRIVATE | SHM_PRIVATE_GROUP | SHM_WITHOUT_IDMAP;
 	return p->private_uid || p->overlay_mode ? SHM_PRIVATE | SHM_WITHOUT_IDMAP : SHM_ROOT_ONLY;
 }
 
@@ -667,7 +669,10 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->is_pinned = permit->overlay_mode || permit->keeps_version;
 	p->writable = permit->writable;
 	p->is_private = permit->is_private;
-	p->private_uid = permit->private_uid;
+	p->admits_group = permit->admits_group;
+	struct node_dataset_access access;
+	node_dataset_access_get(d, &access);
+	p->private_uid = p->is_private && access.uid ? access.uid : permit->private_uid;
 	mounts_follow(m, d); /* a pod that joins a mount must not begin with the version before */
 	r = reserve(m, p, &version, err);
 	if (r)

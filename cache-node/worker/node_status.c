@@ -158,6 +158,8 @@ static void add_mount(void *ctx, const struct session_stats *stats)
 	larder__v1__mount__init(m);
 	m->target = text_or_empty(stats->target);
 	m->dataset = text_or_empty(stats->dataset);
+	m->readers = text_or_empty(stats->readers);
+	m->writers = text_or_empty(stats->writers);
 	m->version = stats->version;
 	m->passthrough = stats->passthrough;
 	m->nodes = stats->nodes;

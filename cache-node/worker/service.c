@@ -360,7 +360,8 @@ static void run_publish(struct rpc_task *t)
 		r = mounts_publish(service_of(t)->config.parts.mounts, d, q->target, &head,
 				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable,
 							   q->force_gid, q->overlay_mode, q->overlay_uid,
-							   q->version != 0, q->is_private, q->private_uid},
+							   q->version != 0, q->is_private, q->private_uid,
+							   q->admits_group},
 				   &err);
 	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
 	    may_write(service_of(t), q->capability))

@@ -87,19 +87,44 @@ static int report_conflict(const NsConflict *k, int notices, Larder__V1__FlushRe
 	CLEANUP(free_str)
 	char *text =
 		k->reason == NS_REASON(DIRECTORY_MOVED) || ns_conflict_is_of_attributes(k)
-			? mem_printf("%s. Later flushes do not fail for this", k->message)
+			? mem_printf("%s. The same flush does not fail for this again", k->message)
 		: k->reason == NS_REASON(REWRITE_UNDONE)
 			? mem_printf(
-				  "%s. larder pending lists what is left of it; later flushes do not fail for this",
+				  "%s. Write or delete the file, or accept that with larder pending --discard",
 				  k->message)
 		: ns_conflict_is_notice(k)
-			? mem_printf("%s. Files lost in this way: %d; later flushes do not fail for them",
-				     k->message, MAX(notices, 1))
+			? mem_printf(
+				  "%s. Files lost in this way: %d; the same flush does not fail for them again",
+				  k->message, MAX(notices, 1))
 		: k->bytes ? mem_printf("%s; ours is stored as %s. Rename or delete that copy", k->message,
 					k->copy)
 			   : mem_printf("%s; delete the empty conflict copy %s", k->message, k->copy);
 
 	return text ? set_obstacle(reply, k->path, text, true) : -ENOMEM;
+}
+
+/* An undone file is not what its job has written, whoever asks and however often. */
+static bool is_undone_in(const struct volume *v, const NsConflict *k, const char *path, int64_t now_ns)
+{
+	const char *below = k->path + strlen(path);
+
+	return k->reason == NS_REASON(REWRITE_UNDONE) && ns_format_has(v->format, NS_NOTICE_DEPTHS) &&
+	       now_ns - k->time_ns <= NS_KEPT_NS && text_after(k->path, path) &&
+	       !strchr(below + (*below == '/'), '/');
+}
+
+static bool fails_flush(const NsConflict *k, const char *path, int64_t started_ns)
+{
+	return ns_conflict_fails_flush(k, started_ns) ||
+	       (!ns_reason_is_quiet(k->reason) && !ns_conflict_was_reported(k, path));
+}
+
+static int warn_of_undone(const NsConflict *k, Larder__V1__FlushReply *reply)
+{
+	if (k->reason != NS_REASON(REWRITE_UNDONE) || reply->warning)
+		return 0;
+	reply->warning = mem_printf("%s: %s; see larder pending", k->path, k->message);
+	return reply->warning && escape_printable(reply->warning) ? 0 : -ENOMEM;
 }
 
 /* A file that is in the store under another name, or not at all, is not what its writer asked for. */
@@ -113,8 +138,12 @@ static int find_conflict(struct volume *v, const char *path, Larder__V1__FlushRe
 			return r;
 		for (size_t i = 0; i < page->n_conflicts; i++) {
 			const NsConflict *k = page->conflicts[i];
-			if (!ns_conflict_fails_flush(k, reply->started_ns))
+			if (!fails_flush(k, path, reply->started_ns) &&
+			    !is_undone_in(v, k, path, page->now_ns)) {
+				if ((r = warn_of_undone(k, reply)) != 0)
+					return r;
 				continue;
+			}
 			if (ns_conflict_is_notice(k))
 				r = acknowledge(v,
 						(NsRequest){NS_REQUEST(ACKNOWLEDGE), .path = ns_text(path),
@@ -146,6 +175,7 @@ static int find_uncommitted(struct volume *v, const char *path, Larder__V1__Flus
 		reply->finished = false;
 		return set_obstacle(reply, first->copy, first->message, true);
 	}
+	(void)mem_free(reply->warning);
 	reply->warning =
 		mem_printf("%s is %s%s", first->copy, first->message,
 			   page->n_conflicts > 1 ? ". larder pending lists more such directories" : "");
@@ -422,7 +452,8 @@ static int delete_conflict_copy(struct volume *v, char *path)
 	CLEANUP(ns_reply_free) NsReply *removed = NULL;
 
 	int r = volume_lookup(v, NS_ROOT, path, &found);
-	if (r || !found->inode->conflict_ns || !strstr(found->inode->name, ".conflict-"))
+	if (r || !found->inode->conflict_ns ||
+	    (!found->inode->is_kept && !strstr(found->inode->name, ".conflict-")))
 		return r ? r : -ENOENT;
 	return volume_change(
 		v, NULL,
@@ -645,6 +676,38 @@ static int retry(struct volume *v, const Larder__V1__PendingRequest *q, char *pa
 	return explain(r == -ENOENT && (uploads > 0 || deletions > 0) ? 0 : r, path, err);
 }
 
+/* The copies of format 6 are visible, a path can have many, and their records do not follow renames. */
+static bool is_kept_of(const NsConflict *k, const char *path)
+{
+	return ns_reason_is_quiet(k->reason) && strstr(k->copy, NS_KEPT_PREFIX) &&
+	       (strcmp(k->path, path) == 0 || strcmp(k->copy, path) == 0);
+}
+
+/* Puts what a kill has left of @path, or the copy at @path, in the place of its file. */
+static int restore(struct volume *v, char *path, struct err *err)
+{
+	CLEANUP(ns_reply_free) NsReply *page = NULL;
+	const NsConflict *found = NULL;
+
+	do {
+		int r = ask_next(v, (NsRequest){NS_REQUEST(CONFLICTS), .path = path}, &page, err);
+		if (r)
+			return r;
+		for (size_t i = 0; i < page->n_conflicts; i++)
+			found = is_kept_of(page->conflicts[i], path) ? page->conflicts[i] : found;
+	} while (!found && page->more);
+	if (!found)
+		return err_set(err, -ENOENT,
+			       "no killed writer has left a copy of %s; larder pending lists them", path);
+	CLEANUP(ns_reply_free) NsReply *renamed = NULL;
+
+	return explain(volume_change(v, NULL,
+				     (NsRequest){NS_REQUEST(RENAME), .inode = NS_ROOT, .path = found->copy,
+						 .to_inode = NS_ROOT, .to_path = found->path},
+				     &renamed),
+		       path, err);
+}
+
 int volumes_pending(struct volumes *all, struct node_dataset *d, const Larder__V1__PendingRequest *q,
 		    Larder__V1__PendingReply **ret, struct err *err)
 {
@@ -657,9 +720,11 @@ int volumes_pending(struct volumes *all, struct node_dataset *d, const Larder__V
 		return r;
 	if (q->action == ACTION(LIST))
 		return list(v, q, path, ret, err);
-	if (!*path || (q->action != ACTION(RETRY) && q->action != ACTION(DISCARD)))
-		return err_set(err, -EINVAL, "name the path of one change to retry or discard");
-	r = (q->action == ACTION(RETRY) ? retry : discard)(v, q, path, err);
+	if (!*path ||
+	    (q->action != ACTION(RETRY) && q->action != ACTION(DISCARD) && q->action != ACTION(RESTORE)))
+		return err_set(err, -EINVAL, "name the path of one change to retry, discard or restore");
+	r = q->action == ACTION(RESTORE) ? restore(v, path, err)
+					 : (q->action == ACTION(RETRY) ? retry : discard)(v, q, path, err);
 	if (!r && !(*ret = message_copy(&empty.base)))
 		r = err_set(err, -ENOMEM, "out of memory");
 	return r;

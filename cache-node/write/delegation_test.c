@@ -102,6 +102,29 @@ static void scratch_reports_failures(void)
 	require(volume_sync_closed(first) == -EIO, "close succeeded with one copy");
 }
 
+static int create_exclusive(unsigned node, const char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *reply = nullptr;
+	struct volume_file *f = nullptr;
+
+	return volume_create_exclusive(enter(node), nullptr, name_at(enter(node), path),
+				       &(NsInode){NS_INIT(inode), .mode = S_IFREG | 0644}, &reply, &f);
+}
+
+/* The holder stalls right after its answer, and is taken over. */
+static void create_a_lock_file_twice(void)
+{
+	start(2);
+	world.one_lost_reply_in = UINT64_MAX;
+	must(write_new(enter(0), "out/first", "1"));
+	uint64_t flushes = power.flushes;
+
+	must(create_exclusive(0, "out/lock"));
+	require(power.flushes == flushes, "the create has waited for a flush");
+	fibers.frozen_until_ns[1] = fibers.now_ns + 20 * NS_PER_S;
+	require(create_exclusive(1, "out/lock") == -EEXIST, "both nodes have created the file");
+}
+
 static int damage_segment(const char *path, UNUSED const struct stat *st, UNUSED int type,
 			  struct FTW *position)
 {
@@ -658,6 +681,7 @@ SCENARIO(an_adopted_directory_needs_few_calls, logged_guest_burst, SCHEDULES / 1
 SCENARIO(an_adopted_directory_without_a_log_stays_readable, logs_of_guest_are_lost, SCHEDULES / 15)
 SCENARIO(a_logged_removal_is_seen_and_survives_faults, removal_is_seen_and_survives, SCHEDULES / 5)
 SCENARIO(cuts_keep_files_that_a_delegation_has_removed, checkpoints_rotate, SCHEDULES / 10)
+SCENARIO(an_exclusive_create_has_one_winner, create_a_lock_file_twice, SCHEDULES / 15)
 SCENARIO(a_rollback_journal_needs_few_calls, database_commits, SCHEDULES / 15)
 SCENARIO(an_existing_directory_outlives_its_only_writer, guest_is_lost, SCHEDULES / 7)
 SCENARIO(files_in_an_existing_directory_are_stored_without_their_writer, guest_is_lost_unnoticed,
@@ -699,6 +723,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(an_adopted_directory_without_a_log_stays_readable),
 		cmocka_unit_test(a_logged_removal_is_seen_and_survives_faults),
 		cmocka_unit_test(cuts_keep_files_that_a_delegation_has_removed),
+		cmocka_unit_test(an_exclusive_create_has_one_winner),
 		cmocka_unit_test(a_rollback_journal_needs_few_calls),
 		cmocka_unit_test(an_existing_directory_outlives_its_only_writer),
 		cmocka_unit_test(files_in_an_existing_directory_are_stored_without_their_writer),

@@ -660,11 +660,19 @@ static void the_file_limit_of_a_tenant_evicts_only_its_own_files(void **state)
 	run_some_schedules(outgrow_the_file_limit_of_a_tenant, 4);
 }
 
+static uint64_t metadata_bytes(void)
+{
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+
+	return poll->totals->metadata_bytes;
+}
+
 static void let_time_pass(void)
 {
 	NsInode n;
 
 	world.spec.cache.ttl_ns = 60 * NS_PER_S;
+	world.spec.write.metadata_limit = 40000;
 	start_cache(0, 0);
 	must(make_directory(enter(0), "top"));
 	must(make_directory(enter(0), "top/idle"));
@@ -679,15 +687,41 @@ static void let_time_pass(void)
 	}
 	pause_for(70 * NS_PER_S);
 	require(!exists(0, 0) && counters().expired_files == 2, "an unused file has stayed");
-	must(find(enter(0), "top/idle", &n));
 	pause_for(3600 * NS_PER_S + 2 * NS_SWEEP_NS);
-	require(find(enter(0), "top/idle", &n) == -ENOENT, "an idle directory has stayed");
+	require(find(enter(0), "top/idle", &n) == 0, "a directory that a pod may have mounted is gone");
+	for (unsigned i = 0; metadata_bytes() < world.spec.write.metadata_limit / 5 * 4; i++)
+		must(make_directory(enter(0), text_of("top/%u", i).s));
+	pause_for(2 * NS_SWEEP_NS);
+	require(find(enter(0), "top/idle", &n) == -ENOENT, "an idle directory has kept its room");
 	must(find(enter(0), "top/claim/mounted", &n));
 }
 
 static void unused_files_and_directories_expire(void **state)
 {
 	run_some_schedules(let_time_pass, 2);
+}
+
+static void open_a_file_that_is_being_written(void)
+{
+	struct volume_file *f = nullptr, *own = nullptr;
+
+	start_cache(0, 0);
+	must(create_file(enter(0), name_of(1).s, &f));
+	volume_file_share(f);
+	must(add_piece(f, 1, 0));
+	pause_for(world.seed % 2 ? 0 : 10 * NS_PER_S); /* by then the masters have that piece */
+	require(open_to_read(enter(1), name_of(1).s, &own) == -ENOENT, "another node reads half a file");
+	must(open_to_read(enter(0), name_of(1).s, &own));
+	volume_close(own, false);
+	must(add_piece(f, 1, 1));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	require(load(1, 1), "the closed file is missing");
+}
+
+static void only_its_own_node_opens_an_unfinished_file(void **state)
+{
+	run_some_schedules(open_a_file_that_is_being_written, 4);
 }
 
 /* ---- nodes, backups and other datasets ---- */
@@ -868,6 +902,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_claim_evicts_only_its_own_files),
 		cmocka_unit_test(the_file_limit_of_a_tenant_evicts_only_its_own_files),
 		cmocka_unit_test(unused_files_and_directories_expire),
+		cmocka_unit_test(only_its_own_node_opens_an_unfinished_file),
 		cmocka_unit_test(an_orderly_restart_gets_the_repair_delay),
 		cmocka_unit_test(a_restore_leaves_only_whole_files),
 		cmocka_unit_test(other_modes_get_the_room),

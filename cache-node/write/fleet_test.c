@@ -443,17 +443,57 @@ static void remove_a_lost_log(void)
 
 	start_single_copies();
 	save(enter(survivor), "here", "h");
+	save(enter(0), "lost", "l");
+	world.one_lost_reply_in = UINT64_MAX; /* any pause would end the delegation */
 	world_use_delegations();
 	must(make_directory(enter(1), "d"));
-	for (unsigned i = 0; i < 12; i++)
-		save(enter(1), text_of("d/%u", i).s, "t");
+	for (unsigned i = 0; i < 12; i++) {
+		struct volume_file *f = nullptr;
+
+		must(create_file(enter(1), text_of("d/%u", i).s, &f));
+		must(append(f, "t"));
+		must(volume_sync_closed(f));
+		volume_close(f, true);
+	}
 	for (unsigned i = 0; i < survivor; i++)
 		lose_node(i);
 	fiber_sleep(STORED_NS);
 	int r = volume_each_lost(enter(survivor), LOST_REMOVE, note_directory, &is_removed, NULL);
 	require(r == -EBUSY && !is_removed, "a log that may come back was given up, with result %d", r);
+	require(find(enter(survivor), "lost", &(NsInode){}) == -ENOENT, "that log keeps another file too");
 	(void)!volume_each_lost(enter(survivor), LOST_REMOVE_FORCED, note_directory, &is_removed, NULL);
 	require(is_removed, "the log cannot be given up");
+}
+
+/* A directory in the place of its blob gives an error at each read, as a failing disk does. */
+static int spoil_blob(const char *path, UNUSED const struct stat *st, int type, struct FTW *position)
+{
+	if (type == FTW_F && blob_parse_name(path + position->base, &(struct blob_id){}))
+		CHECK(unlink(path) == 0 && mkdir(path, 0700) == 0);
+	return 0;
+}
+
+static void read_from_a_failing_disk(void)
+{
+	struct text read;
+
+	start_single_copies();
+	save(enter(1), "file", "f");
+	fiber_sleep(STORED_NS);
+	CHECK(nftw(text_of("/proc/self/fd/%d/", world.nodes[1].root_fd).s, spoil_blob, 8, 0) == 0);
+	int64_t began_ns = fibers.now_ns;
+
+	volume_set_waiter(&(struct volume_waiter){.is_interrupted = never, .is_killed = never});
+	int r = read_file(enter(world.seed % 2), "file", &read);
+
+	volume_set_waiter(nullptr);
+	require(r == -EIO && fibers.now_ns - began_ns < 10 * NS_PER_S, "%s after %lld s", err_text(r),
+		(fibers.now_ns - began_ns) / NS_PER_S);
+}
+
+static void a_read_fails_soon_if_no_holder_can_read(void **state)
+{
+	run_some_schedules(read_from_a_failing_disk, 2);
 }
 
 static void *pause_the_search_and_drain(UNUSED void *unused)
@@ -531,6 +571,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_sick_node_holds_up_no_writer),
 		cmocka_unit_test(scratch_survives_the_loss_of_a_node),
 		cmocka_unit_test(only_files_that_cannot_return_are_removed),
+		cmocka_unit_test(a_read_fails_soon_if_no_holder_can_read),
 		cmocka_unit_test(second_copies_cost_no_room),
 		cmocka_unit_test(a_bystander_is_quiet_but_takes_over),
 		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),

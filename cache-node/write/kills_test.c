@@ -59,34 +59,53 @@ static void require_closed_version(UNUSED const struct object *former)
 	require(count_objects("closed"), "the store has lost the last closed version");
 }
 
-/* docs/semantics.md#a-killed-writer-leaves-the-old-content */
-static void kill_a_writer_of_records(void)
+static void use_default_patterns(void)
 {
-	bool is_in_store = below(2);
-	unsigned kills = 1 + (unsigned)below(3);
+	world.spec.write.atomic_files = (struct dataset_list){};
+}
 
-	if (!has_behavior(NS_KILL_REPORTS))
-		return;
-	store_set("r.jsonl", is_in_store ? "closed" : "older", NULL, true);
+static size_t count_listed(const char *path)
+{
+	CLEANUP(ns_reply_free) NsReply *page = nullptr;
+	NsInode dir;
+
+	must(find(enter(1), path, &dir));
+	must(volume_list(enter(1), dir.id, "", 0, &page));
+	return page->n_entries;
+}
+
+/* docs/semantics.md#a-killed-writer-leaves-what-it-wrote */
+static void kill_an_ordinary_writer(void)
+{
+	bool is_in_store = below(2), keeps_all = has_behavior(NS_KEPT_COPIES);
+	const char *path = keeps_all ? "d/r.json" : "d/r.jsonl";
+	unsigned kills = 1 + (unsigned)below(4);
+
+	use_default_patterns();
+	store_set(path, is_in_store ? "closed" : "older", NULL, true);
 	if (is_in_store)
 		world.check = require_closed_version;
 	else
-		save(enter(0), "r.jsonl", "closed");
+		save(enter(0), path, "closed");
 	for (unsigned i = 1; i <= kills; i++) {
-		kill_rewrite("r.jsonl", text_of("run %u", i).s);
-		require_reads(0, "r.jsonl", text_of("run %u", i).s);
+		const struct text text =
+			keeps_all && i < kills && below(2) ? text_of("%s", "") : text_of("run %u", i);
+
+		kill_rewrite(path, text.s);
+		require_reads(0, path, text.s);
 	}
 	converge();
-	require(is_stored("r.jsonl", text_of("run %u", kills).s), "the written records are not stored");
+	require(is_stored(path, text_of("run %u", kills).s), "what was written is not stored");
 	require(count_objects("closed") == 1 && count_objects(NULL) == 2 &&
 			count_conflicts(NS_REASON(REPLACED_BY_KILLED)) == 1,
 		"the closed version is not the only copy");
 	require(!fails_flush(), "a flush fails although nothing was undone");
+	require(count_listed("d") == 2u - keeps_all, "the copy is listed");
 }
 
-static void line_records_stay_and_so_does_the_last_closed_version(void **state)
+static void what_was_written_stays_and_so_does_the_last_closed_version(void **state)
 {
-	run_some_schedules(kill_a_writer_of_records, SCHEDULES / 2);
+	run_some_schedules(kill_an_ordinary_writer, SCHEDULES / 2);
 }
 
 /* The last closed version is an append, whose upload may be under way. */
@@ -94,6 +113,7 @@ static void kill_after_an_append(void)
 {
 	struct volume_file *f = NULL;
 
+	use_default_patterns();
 	store_set("r.csv", "one", NULL, true);
 	must(open_path(enter(0), "r.csv", true, &f));
 	must(append(f, "+two"));
@@ -115,12 +135,12 @@ static void kill_another_writer(void)
 {
 	static const struct {
 		const char *path, *text;
-	} cases[] = {{"model.pt", "half"}, {"empty.csv", ""}, {"latest_checkpointed_iteration.txt", "half"}};
+	} cases[] = {
+		{"model.pt", "half"}, {"My_Model-1.BIN", ""}, {"latest_checkpointed_iteration.txt", "half"}};
 	const size_t which = below(LENGTH(cases));
 	const char *path = cases[which].path;
 
-	if (!has_behavior(NS_KILL_REPORTS))
-		return;
+	use_default_patterns();
 	store_set(path, "closed", NULL, true);
 	for (uint64_t kills = 1 + below(2); kills; kills--)
 		kill_rewrite(path, cases[which].text);
@@ -248,6 +268,163 @@ static void sweep_after_days(int64_t days)
 		fibers.frozen_until_ns[1 + node] = fibers.now_ns + days * 86400 * NS_PER_S;
 	fiber_sleep((days * 86400 + 60) * NS_PER_S);
 	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(SWEEP)}));
+}
+
+static int restore_kept(const char *path)
+{
+	Larder__V1__PendingRequest q = LARDER__V1__PENDING_REQUEST__INIT;
+	Larder__V1__PendingReply *reply = nullptr;
+	struct volume *v = enter(0);
+
+	q.action = LARDER__V1__PENDING_REQUEST__ACTION__RESTORE;
+	q.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)ns_text(path)};
+	int r = volumes_pending(v->all, v->dataset, &q, &reply, &(struct err){});
+	larder__v1__pending_reply__free_unpacked(reply, nullptr);
+	return r;
+}
+
+/* The model is a path, and whether it has a copy. Each step may come before or after the uploads of the earlier ones. */
+static void move_a_kept_copy_around(void)
+{
+	struct text dir = {"d0"}, path = {"d0/f0"};
+
+	if (!has_behavior(NS_KEPT_COPIES))
+		return;
+	use_default_patterns();
+	world_store_metadata();
+	world.store_never_stalls = true;
+	store_set(path.s, "closed", NULL, true);
+	if (below(2))
+		world_use_delegations();
+	kill_rewrite(path.s, "half");
+	struct fiber *faults = start_faults(false);
+
+	world.one_fault_in = 0;
+	for (unsigned step = 1, steps = (unsigned)below(5); step <= steps; step++) {
+		struct volume *v = next_client();
+		const struct text from = path, from_dir = dir;
+		uint64_t what = below(3);
+
+		world.one_fault_in = world.spec.write.mode == WRITE_BACK ? world.one_fault_in : 0;
+		if (what == 0) {
+			path = text_of("%s/f%u", dir.s, step);
+			must(rename_path(v, from.s, path.s));
+		} else if (what == 1) {
+			dir = text_of("d%u", step);
+			path = text_of("%s%s", dir.s, strchr(from.s, '/'));
+			must(rename_path(v, from_dir.s, dir.s));
+		} else {
+			save(v, path.s, "later");
+		}
+	}
+	heal_and_converge(faults);
+	require(count_objects("closed") == 1 && count_objects(NULL) == 2 && count_listed(dir.s) == 1,
+		"the copy is lost or listed");
+	uint64_t end = below(4);
+
+	if (end == 0) {
+		must(restore_kept(path.s));
+		require_reads(1, path.s, "closed");
+	} else if (end == 1) {
+		must(remove_path(enter(1), path.s, false));
+	} else if (end == 2) {
+		store_set(path.s, NULL, NULL, true);
+		converge();
+		require(count_listed(dir.s) == 0, "the deleted file is listed");
+		must(remove_path(enter(1), dir.s, true));
+	} else {
+		sweep_after_days(6);
+		require(count_conflicts(NS_REASON(REPLACED_BY_KILLED)) == 1, "the copy has expired early");
+		sweep_after_days(2);
+	}
+	converge();
+	require(count_objects(NULL) == (end == 0 || end == 3) && count_objects("closed") == (end == 0) &&
+			!count_conflicts(NS_REASON(REPLACED_BY_KILLED)),
+		"the copy has stayed");
+}
+
+static void a_kept_copy_follows_its_file_and_goes_with_it(void **state)
+{
+	run_some_schedules(move_a_kept_copy_around, SCHEDULES / 2);
+}
+
+static bool flush_fails(const char *path)
+{
+	NsInode n = {.id = NS_ROOT};
+
+	must(*path ? find(enter(0), path, &n) : 0);
+	return volume_flush(enter((unsigned)below(NODES)), n.id) != 0;
+}
+
+static void flush_at_each_depth(void)
+{
+	static const char *const paths[] = {"", "a", "a/b", "a/b/c", "a/b/c/model.pt"};
+	bool has_run[LENGTH(paths)] = {};
+
+	if (!has_behavior(NS_NOTICE_DEPTHS))
+		return;
+	store_set("a/b/c/model.pt", "closed", NULL, true);
+	store_set("a/b/cc/other", "other", NULL, true);
+	kill_rewrite("a/b/c/model.pt", "half");
+	for (unsigned i = 0; i < 12; i++) {
+		size_t depth = below(LENGTH(paths));
+
+		require(flush_fails(paths[depth]) == (depth >= 3 || !has_run[depth]),
+			"the flush of /%s is wrong", paths[depth]);
+		has_run[depth] = true;
+	}
+	require(!flush_fails("a/b/cc"), "another directory is affected");
+}
+
+static void no_flush_hides_an_undo_from_another(void **state)
+{
+	run_some_schedules(flush_at_each_depth, SCHEDULES / 10);
+}
+
+static void flush_all(void)
+{
+	require(!flush_fails(""), "a flush has failed");
+}
+
+/* The store carries out the first upload of a journal after its deletion. An object with any other tag stays. */
+static void deliver_an_upload_late(void)
+{
+	uint64_t arrival = below(4);
+
+	if (!has_behavior(NS_LATE_UPLOADS))
+		return;
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	store_set("d/db", "rows", NULL, true);
+	world.delayed_key = "d/db-journal";
+	save(enter(0), "d/db-journal", "hot");
+	flush_all();
+	const struct object answered = *object_at("d/db-journal");
+
+	must(remove_path(enter(1), "d/db-journal", false));
+	flush_all();
+	const struct object *late = arrival == 0 ? &answered : &world.delayed;
+
+	store_set("d/db-journal", late->text, arrival == 1 ? "" : late->tag, true);
+	if (arrival == 2) {
+		save(enter(0), "d/db-journal", "next");
+		converge();
+		require(is_stored("d/db-journal", "next") && count_objects(NULL) == 2,
+			"a late upload has won");
+		return;
+	}
+	fiber_sleep(60 * NS_PER_S);
+	require(count_listed("d") == 1u + (arrival < 2), "the listing is wrong");
+	converge();
+	require(is_stored("d/db-journal", "hot") == (arrival < 2), "the object has the wrong fate");
+	sweep_after_days(1);
+	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
+	require(!poll->totals->unanswered, "the attempt is remembered for good");
+}
+
+static void a_late_upload_brings_no_deleted_file_back(void **state)
+{
+	run_some_schedules(deliver_an_upload_late, SCHEDULES / 4);
 }
 
 static void leave_a_winner_alone(void)
@@ -430,7 +607,10 @@ static void an_unseen_object_stays_if_its_copy_is_given_up(void **state)
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(line_records_stay_and_so_does_the_last_closed_version),
+		cmocka_unit_test(what_was_written_stays_and_so_does_the_last_closed_version),
+		cmocka_unit_test(a_kept_copy_follows_its_file_and_goes_with_it),
+		cmocka_unit_test(no_flush_hides_an_undo_from_another),
+		cmocka_unit_test(a_late_upload_brings_no_deleted_file_back),
 		cmocka_unit_test(a_kill_loses_no_appended_version),
 		cmocka_unit_test(an_undo_fails_a_flush_until_the_path_is_written_again),
 		cmocka_unit_test(a_second_writer_costs_no_closed_version),

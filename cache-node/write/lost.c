@@ -17,16 +17,30 @@ struct search {
 	char away[NS_NAME_MAX + 1];       /* a node for which something was not removed, or empty */
 	char unreadable[NS_NAME_MAX + 1]; /* the same, for a running node that cannot read its copy */
 	bool has_kept_log;
-	int probed; /* the result of probe() for the current file */
+	struct id_set kept_logs; /* the delegations that a removal has left */
+	int probed;              /* the result of probe() for the current file */
 };
 
-/* Such a file cannot be opened, and its delegation names it. */
+/* Such a file cannot be opened, and its delegation names it. Nothing that a kept log covers can be removed. */
 static bool is_in_lost_log(const struct search *s, const NsInode *n)
 {
 	for (size_t i = 0; !s->remove && i < s->poll->n_delegations; i++)
 		if (s->poll->delegations[i]->id == n->delegation && s->poll->delegations[i]->adoptions)
 			return true;
-	return false;
+	return id_set_has(&s->kept_logs, n->delegation);
+}
+
+/* 1 if a kept log covers the directory @id, else 0 or -errno. */
+static int is_kept_directory(const struct search *s, uint64_t id)
+{
+	CLEANUP(ns_reply_free) NsReply *dir = NULL;
+
+	if (!s->kept_logs.count)
+		return 0;
+	int r = volume_send(s->volume, NULL,
+			    (NsRequest){NS_REQUEST(LOOKUP), .inode = id, .ignores_delegations = true}, &dir);
+
+	return r ? r : is_in_lost_log(s, dir->inode);
 }
 
 /* For the first blob of @c that no running node can read: -EHOSTDOWN if a node with it is away, or else -ENODATA. */
@@ -83,6 +97,8 @@ static int check_file(void *search, const char *prefix, const NsInode *listed)
 	if (s->remove && (r = blobs_locate(s->volume, &missing, 1, decide_removal, s)) != 1)
 		return r;
 	NsInode *n = c->reply->inode;
+	if ((r = is_kept_directory(s, n->parent)) != 0)
+		return MIN(r, 0);
 	r = s->remove ? volume_change(s->volume, NULL,
 				      (NsRequest){NS_REQUEST(REMOVE), .inode = n->parent, .path = n->name,
 						  .expected = n},
@@ -125,12 +141,13 @@ static int check_delegations(struct search *s)
 		if (has_running_log(s->volume, d))
 			return -EHOSTUNREACH;
 		const char *away = s->remove ? find_away_log(s->volume, d) : NULL;
-		if (away) {
+		if (away)
 			(void)snprintf(s->away, sizeof s->away, "%s", away);
-			continue;
-		}
-		if (s->remove && !s->force) { /* a node also leaves d->logs while its disk is missing */
-			s->has_kept_log = true;
+		if (away ||
+		    (s->remove && !s->force)) { /* a node also leaves d->logs while its disk is missing */
+			s->has_kept_log |= !away;
+			r = id_set_add(&s->kept_logs, d->id);
+			id_set_sort(&s->kept_logs);
 			continue;
 		}
 		if (s->remove)
@@ -164,8 +181,9 @@ int volume_each_lost(struct volume *v, enum lost_action action, lost_visit_fn *v
 	s.poll = poll;
 	if (!r)
 		r = check_delegations(&s);
-	if (!r && !*s.away && !s.has_kept_log) /* the search would wait for those logs */
+	if (!r)
 		r = mirror_each_file(v, NS_ROOT, check_file, &s);
+	cleanup_id_set(&s.kept_logs);
 
 	if (!r && *s.away)
 		return err_set(

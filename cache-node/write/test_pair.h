@@ -4,6 +4,7 @@
 #ifndef CACHE_NODE_WRITE_TEST_PAIR_H
 #define CACHE_NODE_WRITE_TEST_PAIR_H
 
+#include "cache-node/write/staging/private.h"
 #include "cache-node/write/test_world.h"
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
@@ -40,9 +41,14 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 		if (!r)
 			return 0;
 	}
+	bool may_return = collect_may_take_back(v, x->blob);
+
 	CHECK(volume_send(v, NULL, (NsRequest){NS_REQUEST(LOCATE), .blobs = &wanted, .n_blobs = 1}, &reply) ==
 	      0);
-	return !reply->n_blobs ? -ESTALE : reply->blobs[0]->spill ? -EREMOTE : -ENODATA;
+	return !reply->n_blobs          ? -ESTALE
+	       : reply->blobs[0]->spill ? -EREMOTE
+	       : may_return             ? -EHOSTUNREACH
+					: -ENODATA;
 }
 
 static struct node *other_node(const struct volume *v)
@@ -70,9 +76,10 @@ static void *serve_remote_call(void *call)
 		c->result = delegations_receive(c->volume, c->bytes);
 		return NULL;
 	}
-	CHECK(blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, NULL, false) == 0);
+	int r = blob_put(blobs, c->blob, c->bytes.p, (uint32_t)c->bytes.len, NULL, false);
+
 	collect_watch(c->volume, c->blob);
-	c->result = blob_sync(blobs, c->blob);
+	c->result = r ? r : blob_sync(blobs, c->blob);
 	return NULL;
 }
 
@@ -121,7 +128,7 @@ int __wrap_replicas_spread(struct volume *v, const NsBlob *blob, size_t wanted, 
 	const struct blob_id id = {blob->lease, blob->sequence};
 	uint8_t bytes[TEXT_BYTES];
 
-	if (!world.on_sync || h->count != 1 || wanted != NODES)
+	if ((!world.on_sync && !world.sync) || h->count != 1 || wanted != NODES)
 		return __real_replicas_spread(v, blob, wanted, how, h);
 	CHECK(blob->size <= sizeof bytes);
 	int r = blob_read(volume_blobs(v), id, 0, bytes, blob->size, false);

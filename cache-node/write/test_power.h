@@ -59,7 +59,7 @@ static int keep_if_synced(const char *path, const struct stat *st, int type, str
 }
 
 /* Of one file, or of all in a directory. A node takes no time for it while it starts. */
-static void power_note_sync(int fd)
+UNUSED static void power_note_sync(int fd)
 {
 	power.flushes++;
 	if (!world.is_starting)
@@ -92,7 +92,7 @@ static int tear(const char *path, const struct stat *st, int type, struct FTW *p
 }
 
 /* Of the nodes whose bits are set, at the same instant. They start again at once. */
-static void power_cut(unsigned nodes)
+UNUSED static void power_cut(unsigned nodes)
 {
 	for (unsigned i = 0; i < NODES; i++) {
 		if (!(nodes & 1u << i))

@@ -107,7 +107,7 @@ UNUSED static void run_regression_seed(void (*scenario)(void), uint64_t seed)
 		fail_msg("SEED=%" PRIu64, seed);
 }
 
-static void run_some_schedules(void (*scenario)(void), unsigned usual_count)
+UNUSED static void run_some_schedules(void (*scenario)(void), unsigned usual_count)
 {
 	const char *given = getenv("SEED"), *count = getenv("LARDER_HISTORIES");
 	const char *start = given ? given : getenv("LARDER_FIRST_SEED");

@@ -13,6 +13,7 @@
 
 #include "cache-node/datasets/channel.h"
 #include "cache-node/datasets/placement.h"
+#include "cache-node/datasets/pending.h"
 #include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/vfs/vfs.h"
@@ -51,8 +52,9 @@ struct object {
 /* Stands in for the node's datasets, and for its one dataset. */
 struct node {
 	char name[8];
-	char neighbor; /* its address stands in for world.neighbor_spec's dataset */
-	int dir_fd;
+	char neighbor;       /* its address stands in for world.neighbor_spec's dataset */
+	int root_fd, dir_fd; /* of all its disks; of the first one */
+	struct staging_layout layout;
 	struct volumes *volumes;
 	struct volume *volume;  /* with a reference, as if it were mounted */
 	struct peers *peers;    /* NULL with test_pair.h */
@@ -86,6 +88,8 @@ static struct {
 	bool refusal_ends_at_test;      /* the next test object clears refused_prefix and each store_error */
 	const char *refused_prefix;     /* of keys; NULL: none */
 	const char *conflicting_prefix; /* of keys for which every condition fails; NULL: none */
+	const char *delayed_key;        /* its next PUT times out, */
+	struct object delayed;          /* and is left here */
 	bool is_full;                   /* the store refuses new objects with ENOSPC */
 	const char *full_prefix;        /* the same only for these keys; NULL: none */
 	int64_t upload_ns_per_byte;
@@ -101,6 +105,7 @@ static struct {
 	bool knows_other_nodes;    /* in test_pair.h: with one log, a node does not count as alone */
 	bool mixes_in_delegations; /* every fourth schedule uses them */
 	void (*on_sync)(int fd);
+	int (*sync)(int fd, bool is_of_file_system); /* of test_disk.h; its calls can fail */
 	/* Called after each change that Larder makes to the store, with the object that was there or NULL. */
 	void (*check)(const struct object *former);
 } world;
@@ -253,6 +258,12 @@ static int model_put(struct write_job *job, const struct source_body *body)
 	struct object o = {0};
 	int r = body->size < sizeof o.text ? read_small_body(body, &o) : read_large_body(body, &o);
 
+	if (!r && world.delayed_key && strcmp(job->key, world.delayed_key) == 0) {
+		world.delayed_key = NULL;
+		world.delayed = o;
+		(void)snprintf(world.delayed.tag, sizeof o.tag, "%s", job->attributes.tag);
+		return write_fail(job, -ERR_UNREACHABLE, NULL);
+	}
 	if (!r && (r = send_request(job, VERB_PUT)) == 0)
 		return change_object(job, &o);
 	(void)mem_free(o.large);
@@ -426,6 +437,7 @@ WRAP(datasets_node_is_gone);
 WRAP(datasets_next_removed_node);
 WRAP(datasets_node_stopped_ns);
 WRAP(source_clean_uploads);
+WRAP(pending_flush);
 WRAP(fsync);
 WRAP(syncfs);
 WRAP(fdatasync);
@@ -559,7 +571,8 @@ static int list_objects(const char *path, size_t len, struct directory *ret)
 	fiber_sleep((int64_t)below(20 * NS_PER_MS));
 	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
 		if (strncmp(o->key, path, len) != 0 || (len && o->key[len] != '/') || !o->key[skipped] ||
-		    text_after(o->key, SOURCE_SPILL_PREFIX))
+		    text_after(o->key, SOURCE_SPILL_PREFIX) ||
+		    text_after(o->key + skipped, SOURCE_KEPT_PREFIX))
 			continue;
 		size_t path_len = skipped + strcspn(o->key + skipped, "/");
 		if (path[len] && (path_len != strlen(path) || strncmp(o->key, path, path_len) != 0))
@@ -629,6 +642,19 @@ bool __wrap_datasets_next_removed_node(UNUSED struct datasets *all, uint64_t *po
 	return false;
 }
 
+int __wrap_pending_flush(UNUSED struct node_dataset *d, const char *path, Larder__V1__FlushReply *reply,
+			 struct err *err)
+{
+	int r = reply->started_ns
+			? 0
+			: namespace_start_flush(&world.channel, path, 1000, &reply->started_ns, err);
+
+	if (r)
+		return r;
+	CHECK((reply->status = larder__v1__write_status__unpack(nullptr, 0, (const uint8_t *)"")) != nullptr);
+	return 0;
+}
+
 int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int64_t age_ns,
 				UNUSED const struct source_visitor *other, uint64_t *ret_count,
 				UNUSED struct err *err)
@@ -639,19 +665,19 @@ int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int
 
 int __wrap_syncfs(int fd)
 {
-	return __wrap_fdatasync(fd);
+	return world.sync ? world.sync(fd, true) : __wrap_fdatasync(fd);
 }
 
-int __wrap_fsync(UNUSED int fd)
+int __wrap_fsync(int fd)
 {
-	return 0;
+	return world.sync ? world.sync(fd, false) : 0;
 }
 
 int __wrap_fdatasync(int fd)
 {
 	if (world.on_sync)
 		world.on_sync(fd);
-	return 0;
+	return __wrap_fsync(fd);
 }
 /* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
@@ -661,6 +687,7 @@ static void node_restart(unsigned index)
 	struct node *n = &world.nodes[index];
 	const struct volumes_config config = {.datasets = (void *)n,
 					      .disk_fd = n->dir_fd,
+					      .layout = n->layout,
 					      .policy = &world.policy,
 					      .peers = n->peers,
 					      .bytes_max =
@@ -677,7 +704,8 @@ static void node_restart(unsigned index)
 	n->is_down = world.is_starting = true;
 	CHECK(volumes_new(&config, &all) == 0);
 	all->boot += n->reboots;
-	CHECK(volumes_get(all, (void *)n, &v, NULL) == 0);
+	for (; volumes_get(all, (void *)n, &v, NULL) != 0; fiber_sleep(2 * NS_PER_S))
+		CHECK(world.sync);
 	__tsan_release(v);
 	n->volume = v;
 	n->volumes = all;
@@ -696,7 +724,7 @@ UNUSED static void world_use_delegations(void)
 
 static void world_start(const char *directory, enum write_mode mode)
 {
-	static char label[] = "model";
+	static char label[] = "model", any[] = "**", *all[] = {any};
 	const char *format = getenv("LARDER_FORMAT");
 	char path[PATH_MAX];
 
@@ -715,13 +743,15 @@ static void world_start(const char *directory, enum write_mode mode)
 		.source_count = 1,
 		.freshness.lifetimes_ns = {LIFETIME_UNSET, LIFETIME_UNSET, LIFETIME_UNSET},
 		.write = {.enabled = true, .mode = mode, .replicas = 1, .namespace_id = NAMESPACE}};
+	world.spec.write.atomic_files =
+		(struct dataset_list){.items = all, .count = 1}; /* only kills_test.c has others */
 	world.channel = (struct namespace_channel){NAMESPACE, call_namespace};
 	for (unsigned i = 0; i < NODES - world.unused_nodes; i++) {
 		struct node *n = &world.nodes[i];
 		(void)snprintf(n->name, sizeof n->name, "n%u", i);
 		(void)snprintf(path, sizeof path, "%s/%s", directory, n->name);
 		CHECK(mkdir(path, 0700) == 0 &&
-		      (n->dir_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) >= 0);
+		      (n->root_fd = n->dir_fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC)) >= 0);
 		node_restart(i);
 	}
 }

@@ -270,6 +270,9 @@ uint64_t volume_free_files(struct volume *v);
  * given a name. A name.path is then the key at which a plain PUT will publish it, which lets a delegation answer. */
 MUST_CHECK int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
 				  NsInode *attributes, NsReply **ret, struct volume_file **ret_file);
+/* The same for O_EXCL: no other node can create that name afterwards, even if this one stalls. */
+[[nodiscard]] int volume_create_exclusive(struct volume *v, struct volume_once *once, struct volume_name name,
+					  NsInode *attributes, NsReply **ret, struct volume_file **ret_file);
 
 /* Sees all that was synced before. -EBUSY if another node keeps it open for writing for 5 s; -ESTALE if it was deleted. */
 MUST_CHECK int volume_open(struct volume *v, uint64_t inode, bool write, struct volume_file **ret);

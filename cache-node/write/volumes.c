@@ -109,6 +109,14 @@ static int add_volume(struct volumes *all, struct node_dataset **d, struct names
 	return 0;
 }
 
+/* Whether a volume that stops, or a salvage, is using the directories of @dataset. */
+static bool is_busy(struct volumes *all, uint64_t dataset)
+{
+	const struct volume *old = volumes_find(all, dataset);
+
+	return old ? old->stopping : all->salvaging == dataset;
+}
+
 static int get_named(struct volumes *all, const char *name, struct volume **ret, struct err *err)
 {
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find(all->config.datasets, name);
@@ -118,10 +126,11 @@ static int get_named(struct volumes *all, const char *name, struct volume **ret,
 		return err_set(err, -EROFS, "dataset %s is read-only; set spec.write", name);
 	int64_t until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 	LOCK_GUARD(&all->lock);
-	for (const struct volume *old;
-	     (old = volumes_find(all, channel->dataset)) && old->stopping && clock_mono_ns() < until_ns;)
+	while (is_busy(all, channel->dataset) && clock_mono_ns() < until_ns)
 		clock_cond_wait_until(&all->closed, &all->lock, until_ns);
-	int r = volumes_find(all, channel->dataset) ? 0 : add_volume(all, &d, channel);
+	int r = all->salvaging == channel->dataset    ? -EAGAIN
+		: volumes_find(all, channel->dataset) ? 0
+						      : add_volume(all, &d, channel);
 	struct volume *v = r ? NULL : volumes_find(all, channel->dataset);
 	if (!v || v->stopping)
 		return err_set(err, r ? r : -EAGAIN, "cannot open the staging directory of %s: %s", name,
@@ -439,6 +448,12 @@ static bool is_deleted(void *ctx, uint64_t id, int64_t *ret_restored_ns)
 	return !r || r == -ENOENT || r == -EOPNOTSUPP; /* older formats do not keep that time */
 }
 
+void volumes_prune(struct volumes *all)
+{
+	for (size_t i = 0; i <= all->config.layout.other_count; i++)
+		staging_prune(volumes_place_fd(all, i), is_deleted, all);
+}
+
 static void *watch_datasets(void *arg)
 {
 	struct volumes *all = arg;
@@ -449,9 +464,8 @@ static void *watch_datasets(void *arg)
 			round = 0;
 		volumes_share_space(all);
 		volumes_refresh_quotas(all);
-		for (size_t i = 0;
-		     (round < 3 || round % PRUNE_ROUNDS == 0) && i <= all->config.layout.other_count; i++)
-			staging_prune(volumes_place_fd(all, i), is_deleted, all);
+		if (round < 3 || round % PRUNE_ROUNDS == 0)
+			volumes_prune(all);
 		all->unpruned_bytes = 0;
 		/* After the pruning, or the files of a dataset that was just deleted would count. */
 		if (orphans_have_changed(all) || round < PRUNE_ROUNDS || round % PRUNE_ROUNDS == 0)
@@ -478,6 +492,7 @@ int volumes_new(const struct volumes_config *config, struct volumes **ret)
 	all->boot = crc32c(0, boot, sizeof boot);
 	(void)pthread_mutex_init(&all->lock, NULL);
 	(void)pthread_mutex_init(&all->table_lock, NULL);
+	(void)pthread_mutex_init(&all->salvage_lock, NULL);
 	clock_cond_init(&all->closed);
 	list_init(&all->list);
 	if (config->peers)

@@ -34,6 +34,9 @@ void volumes_refresh_quotas(struct volumes *all);
  * belonged to a deleted dataset. The thread of volumes_start() calls it every two seconds. */
 bool volumes_tend(struct volumes *all);
 
+/* Removes the staged data of the datasets that the masters have deleted. The same thread calls it. */
+void volumes_prune(struct volumes *all);
+
 /* Whether a volume of the same name is still mounted, although the masters no longer answer for it. */
 bool volume_has_lost_predecessor(struct volume *current);
 

@@ -28,7 +28,7 @@ struct pending {
 	Larder__V1__DatasetName name;
 	Larder__V1__PendingRequest request;
 	uint64_t shown;
-	bool has_stuck;
+	unsigned shown_states; /* a bit for each of `states` */
 };
 
 static int ask(struct pending *p, ProtobufCMessage **ret, struct err *err)
@@ -60,15 +60,53 @@ static void print_path(const char *before, ProtobufCBinaryData path, const char 
 	(void)fputs(after, stdout);
 }
 
+/* The table's states say what the user has to do. Each covers some of the states of the JSON output. */
+static const struct state {
+	const char *shown, *of_json[6];
+	const char *advice; /* NULL: nothing is to be done */
+} states[] = {
+	{"uploading", {"queued", "running"}, nullptr},
+	{"waiting", {"open", "waiting", "retained"}, nullptr},
+	{"failing",
+	 {"failed", "retrying", "refused"},
+	 "fix the cause, then run larder pending DATASET:/PATH --retry; or give the change up with --discard"},
+	{"held", {"held", "blocked", "hidden"}, "let it go ahead with larder pending DATASET:/PATH --retry"},
+	{"conflict", {"conflict"}, "rename or delete the copy; flushes fail until then"},
+	{"lost",
+	 {"lost", "undone", "vanished", "unstored"},
+	 "write it again, or accept the loss with larder pending DATASET:/PATH --discard"},
+	{"kept",
+	 {"fragment", "replaced"},
+	 "if you need it, run larder pending DATASET:/PATH with --save FILE, or after a kill with --restore"},
+	{"orphaned", {"orphaned"}, "run larder pending --orphan ID with --save FILE, --discard, or both"},
+};
+
+/* The word for @name in the table. A newer node may send others, which are shown as they are. */
+static const char *note_state(struct pending *p, const char *name)
+{
+	for (size_t i = 0; i < LENGTH(states); i++)
+		for (const char *const *of = states[i].of_json; *of; of++)
+			if (strcmp(*of, name) == 0) {
+				p->shown_states |= 1u << i;
+				return states[i].shown;
+			}
+	return name;
+}
+
+static void print_advice(const struct pending *p)
+{
+	(void)fflush(stdout);
+	for (size_t i = 0; i < LENGTH(states); i++)
+		if (p->shown_states & 1u << i && states[i].advice)
+			(void)fprintf(stderr, "%s: %s\n", states[i].shown, states[i].advice);
+}
+
 static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 {
-	bool is_copy = strcmp(item->state, "conflict") == 0 || strcmp(item->state, "fragment") == 0 ||
-		       strcmp(item->state, "replaced") == 0;
+	const char *state = note_state(p, item->state);
+	bool is_copy = strcmp(state, "conflict") == 0 || strcmp(state, "kept") == 0;
 
-	p->has_stuck |= item->reason[0] && !is_copy && strcmp(item->state, "hidden") != 0 &&
-			strcmp(item->state, "vanished") != 0 && strcmp(item->state, "undone") != 0 &&
-			strcmp(item->state, "unstored") != 0;
-	print_row(p, item->state, item->action, item->bytes, item->since_ns);
+	print_row(p, state, item->action, item->bytes, item->since_ns);
 	(void)printf("%s/%s:", p->name.namespace_, p->name.name);
 	print_path("/", item->path, "\n");
 	print_path(is_copy ? "    written as /" : "    renamed from /", item->source, "\n");
@@ -78,6 +116,10 @@ static void print_item(struct pending *p, const Larder__V1__PendingItem *item)
 	print_path("    in the scope /", item->scope, "\n");
 	if (item->reason[0])
 		term_line(stdout, "    %s", item->reason);
+	else if (strcmp(item->state, "open") == 0)
+		(void)puts("    its writer has not closed it");
+	else if (strcmp(item->state, "retained") == 0)
+		(void)puts("    a temporary copy of a deleted file that is still open");
 }
 
 /* Says how the saved orphan differs from the file that was written. Each line starts with @prefix. */
@@ -108,7 +150,7 @@ static void print_defects(FILE *out, const char *prefix, const Larder__V1__Orpha
 
 static void print_orphan(struct pending *p, const Larder__V1__Orphan *orphan)
 {
-	print_row(p, "orphaned", "-", orphan->bytes, orphan->written_ns);
+	print_row(p, note_state(p, "orphaned"), "-", orphan->bytes, orphan->written_ns);
 	term_line(stdout, "--orphan %s", orphan->id);
 	print_path("    written as ", orphan->written_as, "\n");
 	print_defects(stdout, "    ", orphan);
@@ -281,12 +323,15 @@ static int act(struct pending *p, struct err *err)
 {
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
-	p->request.action = p->options->retry ? ACTION(RETRY) : ACTION(DISCARD);
+	p->request.action = p->options->retry     ? ACTION(RETRY)
+			    : p->options->restore ? ACTION(RESTORE)
+						  : ACTION(DISCARD);
 	p->request.force = p->options->force;
 	int r = ask(p, &reply, err);
 	if (!r && !p->options->json)
-		(void)puts(p->options->retry ? "it is tried again now; larder flush waits for the result"
-					     : "discarded");
+		(void)puts(p->options->retry     ? "it is tried again now; larder flush waits for the result"
+			   : p->options->restore ? "restored"
+						 : "discarded");
 	return r;
 }
 
@@ -295,15 +340,12 @@ static int run(struct pending *p, struct err *err)
 	const struct common_options *o = p->options;
 	int r = o->save ? save(p, o->save, err) : 0;
 
-	if (!r && (o->retry || o->discard))
+	if (!r && (o->retry || o->restore || o->discard))
 		return act(p, err);
 	if (r || o->save)
 		return r;
 	r = o->operand || o->orphan ? list(p, err) : list_everything(p, err);
-	if (!r && p->has_stuck)
-		(void)fputs(
-			"to free what waits for a change: larder pending DATASET:/PATH with --retry or --discard\n",
-			stderr);
+	print_advice(p);
 	if (!r && !p->shown && !o->json)
 		(void)puts("no pending changes or conflicts");
 	return r;
@@ -315,9 +357,11 @@ static int check_options(const struct common_options *o, const struct dataset_re
 		return err_set(err, -EINVAL, "give either a dataset or --orphan");
 	if (o->retry && (o->discard || o->orphan))
 		return err_set(err, -EINVAL, "--retry goes with neither --discard nor --orphan");
+	if (o->restore && (o->retry || o->discard || o->orphan))
+		return err_set(err, -EINVAL, "--restore goes with none of --retry, --discard and --orphan");
 	if (o->force && !o->retry && !o->discard)
 		return err_set(err, -EINVAL, "--force goes only with --retry or --discard");
-	if ((o->retry || o->discard || o->save) && !o->orphan && (!o->operand || !ref->path[0]))
+	if ((o->retry || o->restore || o->discard || o->save) && !o->orphan && (!o->operand || !ref->path[0]))
 		return err_set(err, -EINVAL, "name one change as DATASET:/PATH; larder pending lists them");
 	return 0;
 }
@@ -326,7 +370,7 @@ int pending_command(const struct command *self, int argc, char **argv)
 {
 	struct common_options o;
 	struct pending p = {&o, NULL, LARDER__V1__DATASET_NAME__INIT, LARDER__V1__PENDING_REQUEST__INIT,
-			    0,  false};
+			    0,  0};
 	char instance[NAME_LABEL_MAX + 1];
 	struct dataset_ref ref = {.path = ""};
 	struct err err = {0};

@@ -486,6 +486,9 @@ static void print_mount(const Larder__V1__StatusReply *s, const Larder__V1__Moun
 			     human_amount(m->opens, "file").text);
 	if (strcmp(m->profile, m->profile_anew) != 0)
 		(void)printf("; a new mount would use %s", m->profile_anew);
+	if (*m->readers)
+		(void)printf("\n  readable by %s%s%s", m->readers, *m->writers ? "; writable by " : "",
+			     m->writers);
 	(void)fputc('\n', stdout);
 }
 

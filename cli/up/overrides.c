@@ -217,22 +217,23 @@ bool overrides_make_writable(const struct overrides *o)
 	return is_writable;
 }
 
+static bool names_group(const cJSON *dataset)
+{
+	return json_at(dataset, "spec.access.gid") != NULL;
+}
+
 static bool names_owner_or_mode(const cJSON *dataset)
 {
-	return json_at(dataset, "spec.access.uid") || json_at(dataset, "spec.access.gid") ||
+	return json_at(dataset, "spec.access.uid") || names_group(dataset) ||
 	       json_at(dataset, "spec.access.mode");
 }
 
-bool overrides_set_access(const struct overrides *o, bool has_owner)
+bool overrides_set_group(const struct overrides *o)
 {
-	cJSON *empty = cJSON_CreateObject(),
-	      *given = has_owner ? cJSON_Parse("{\"spec\": {\"access\": {\"uid\": 1, \"mode\": \"0644\"}}}")
-				 : NULL;
-	bool sets = (set_all(o, empty, NULL) == 0 && names_owner_or_mode(empty)) ||
-		    (given && set_all(o, given, NULL) == 0 && !names_owner_or_mode(given));
+	cJSON *trial = cJSON_CreateObject();
+	bool sets = set_all(o, trial, NULL) == 0 && names_group(trial);
 
-	cJSON_Delete(empty);
-	cJSON_Delete(given);
+	cJSON_Delete(trial);
 	return sets;
 }
 
@@ -244,23 +245,29 @@ static const char *scalar_at(const cJSON *document, const char *path)
 	return value && value->valuestring ? value->valuestring : "";
 }
 
-static bool sets_access(const cJSON *document, const char *name)
+/* The @annotation of the Dataset @name has the answer, or else @test. */
+struct question {
+	const char *name, *annotation;
+	bool (*test)(const cJSON *dataset);
+};
+
+static bool answer(const cJSON *document, const struct question *q)
 {
 	const char *namespace_ = scalar_at(document, "metadata.namespace");
-	const char *rest = text_after(name, *namespace_ ? namespace_ : "default");
-	const char *said = cJSON_GetStringValue(cJSON_GetObjectItemCaseSensitive(
-		json_at(document, "metadata.annotations"), USER_ACCESS_ANNOTATION));
+	const char *rest = text_after(q->name, *namespace_ ? namespace_ : "default");
+	const char *said = cJSON_GetStringValue(
+		cJSON_GetObjectItemCaseSensitive(json_at(document, "metadata.annotations"), q->annotation));
 
 	if (strcmp(scalar_at(document, "kind"), "Dataset") == 0)
 		return rest && *rest == '/' && strcmp(scalar_at(document, "metadata.name"), rest + 1) == 0 &&
-		       (said ? strcmp(said, "true") == 0 : names_owner_or_mode(document));
+		       (said ? strcmp(said, "true") == 0 : q->test(document));
 	json_for_each (item, json_at(document, "items"))
-		if (sets_access(item, name))
+		if (answer(item, q))
 			return true;
 	return false;
 }
 
-bool documents_set_access(const char *text, size_t len, const char *name)
+static bool ask_documents(const char *text, size_t len, const struct question *q)
 {
 	CLEANUP(yaml_docs_free) struct yaml_docs *docs = NULL;
 	struct err err = {0};
@@ -272,11 +279,22 @@ bool documents_set_access(const char *text, size_t len, const char *name)
 	while (!found && yaml_docs_next(docs, &n, &err) > 0) {
 		cJSON *document = json_of(n);
 
-		found = sets_access(document, name);
+		found = answer(document, q);
 		cJSON_Delete(document);
 		n = node_free(n);
 	}
 	return found;
+}
+
+bool documents_set_group(const char *text, size_t len, const char *name)
+{
+	return ask_documents(text, len, &(struct question){name, USER_GROUP_ANNOTATION, names_group});
+}
+
+bool documents_opened_mount(const char *text, size_t len, const char *name)
+{
+	return ask_documents(text, len,
+			     &(struct question){name, "larder.dev/user-set-access", names_owner_or_mode});
 }
 
 static int change_document(const struct overrides *o, cJSON *document, struct err *err)

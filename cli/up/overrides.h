@@ -21,13 +21,16 @@ MUST_CHECK int overrides_add(struct overrides *o, const char *text, struct err *
 bool overrides_make_writable(const struct overrides *o);
 
 /* On the Dataset for a URL, whose spec.access larder up fills in: "true" or "false", for what the next two return. */
-#define USER_ACCESS_ANNOTATION "larder.dev/user-set-access"
+#define USER_GROUP_ANNOTATION "larder.dev/user-set-group"
 
-/* Whether one of them sets the owner, group or mode in spec.access, or removes them from a Dataset that @has_owner. */
-bool overrides_set_access(const struct overrides *o, bool has_owner);
+/* Whether one of them sets spec.access.gid. */
+bool overrides_set_group(const struct overrides *o);
 
-/* Whether the documents in @text have the Dataset @name ("namespace/name"), with an owner, group or mode that the user wrote. */
-bool documents_set_access(const char *text, size_t len, const char *name);
+/* Whether the documents in @text have the Dataset @name ("namespace/name"), with an access.gid that the user wrote. */
+bool documents_set_group(const char *text, size_t len, const char *name);
+
+/* Whether release 0.6.0 has opened the mount of that Dataset to everybody, because of its spec.access. */
+bool documents_opened_mount(const char *text, size_t len, const char *name);
 
 /* The documents of @file, with each Dataset changed. 0 with *ret owned by the caller (text_wipe()); -errno with a message. */
 MUST_CHECK int overrides_apply(const struct overrides *o, const char *file, const char *text, size_t len,

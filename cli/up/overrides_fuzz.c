@@ -27,8 +27,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		return 0;
 	}
 	CHECK(!overrides_make_writable(&o) || strstr(line, "write"));
-	CHECK(!overrides_set_access(&o, size % 2) || strstr(line, "access"));
-	(void)documents_set_access(file, strlen(file), "default/data");
+	CHECK(!overrides_set_group(&o) || strstr(line, "access"));
+	(void)documents_set_group(file, strlen(file), "default/data");
+	(void)documents_opened_mount(file, strlen(file), "default/data");
 	CHECK((overrides_apply(&o, "file", file, strlen(file), &changed, &err) == 0) == (changed != NULL));
 	return 0;
 }

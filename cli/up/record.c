@@ -86,6 +86,7 @@ int record_write(const struct record *r, int dir_fd)
 	bool good = root && cJSON_AddStringToObject(root, "version", LARDER_VERSION) &&
 		    cJSON_AddStringToObject(root, "mount", r->mount) &&
 		    cJSON_AddTrueToObject(root, "private_by_default") &&
+		    cJSON_AddTrueToObject(root, "opens_only_by_option") &&
 		    cJSON_AddStringToObject(root, "state", r->state) &&
 		    cJSON_AddNumberToObject(root, "started", (double)started_s) && add_targets(root, r);
 	char *text = good ? cJSON_Print(root) : NULL;
@@ -147,7 +148,7 @@ int record_read(int dir_fd, struct record *ret)
 		record_done(&r);
 	} else {
 		r.started_ns = (int64_t)started->valuedouble * 1000000000;
-		r.is_open_by_default = !cJSON_HasObjectItem(root, "private_by_default");
+		r.may_lose_access = !cJSON_HasObjectItem(root, "opens_only_by_option");
 		*ret = r;
 	}
 	cJSON_Delete(root);

@@ -17,10 +17,10 @@
 struct record_target {
 	char dataset[RECORD_DATASET_MAX];
 	char target[PATH_MAX];
-	bool made;        /* the folder is ours to remove */
-	bool sets_access; /* the user has written the Dataset's spec.access; not stored */
-	bool is_added;    /* by larder mount; not stored, as the next */
-	uint64_t version; /* that it keeps; 0: it follows the Dataset */
+	bool made;         /* the folder is ours to remove */
+	bool admits_group; /* the user has written the Dataset's access.gid; not stored */
+	bool is_added;     /* by larder mount; not stored, as the next */
+	uint64_t version;  /* that it keeps; 0: it follows the Dataset */
 };
 
 struct record {
@@ -29,7 +29,7 @@ struct record {
 	int64_t started_ns;            /* since 1970 */
 	struct record_target *targets; /* owned */
 	size_t target_count;
-	bool is_open_by_default; /* it was written by a larder up that had no --allow-other */
+	bool may_lose_access; /* written by release 0.6.0, in which spec.access opened a mount to everybody */
 };
 
 /* Adds a target. 0, -ENOSPC, -ENOMEM. */

@@ -82,8 +82,8 @@ static int add(struct up *u, int peer, const char *target, struct err *err)
 	(void)snprintf(t.target, sizeof t.target, "%s", target);
 	t.version = wish.version;
 	for (size_t i = 0; i < u->record.target_count; i++)
-		t.sets_access |= u->record.targets[i].sets_access &&
-				 strcmp(u->record.targets[i].dataset, t.dataset) == 0;
+		t.admits_group |= u->record.targets[i].admits_group &&
+				  strcmp(u->record.targets[i].dataset, t.dataset) == 0;
 	int r = check_target(u, target, err);
 	if (!r)
 		r = allow_points(u, target, err);

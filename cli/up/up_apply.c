@@ -202,7 +202,9 @@ static int check_deletion(const struct up *u, const struct dataset *d, const cha
 	int r = s && !d->write.enabled && d->sync.mode != SYNC_ON_DEMAND ? has_tags(u, d, err) : 0;
 	const char *loss = r > 0 ? "its tags" : NULL;
 
-	if (d->write.enabled && d->write.mode == WRITE_SCRATCH)
+	bool is_empty = s && s->write && s->write->available && !s->write->files;
+
+	if (d->write.enabled && d->write.mode == WRITE_SCRATCH && !is_empty)
 		loss = "its Scratch files";
 	else if (s && s->write && s->write->pending_changes)
 		loss = "writes that larder flush has yet to store";
@@ -311,7 +313,7 @@ static const char *reason_to_unmount(const struct apply *a, const struct record_
 		return "it is removed";
 	if (!t->made && planned->made)
 		return "several Datasets are mounted below that directory";
-	if (change_of(a, t->dataset) != CHANGE_LIVE || t->sets_access != planned->sets_access)
+	if (change_of(a, t->dataset) != CHANGE_LIVE || t->admits_group != planned->admits_group)
 		return "its sources, version, access, volume or write settings need a new mount";
 	return NULL;
 }

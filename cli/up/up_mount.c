@@ -288,8 +288,8 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 	const struct node_mount_options o = {.check_store = check_store,
 					     .has_overlay = u->o->overlay_bytes && !t->is_added,
 					     .version = t->version,
-					     .is_private =
-						     geteuid() == 0 && !u->o->allow_other && !t->sets_access,
+					     .is_private = geteuid() == 0 && !u->o->allow_other,
+					     .admits_group = t->admits_group,
 					     .user = sudo_caller_uid()};
 	char source[sizeof OVERLAY_MARK + sizeof u->run];
 	struct mount_entry m;
@@ -311,6 +311,24 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 	CLEANUP(fd_close) int fd = open(t->target, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	r = fd < 0 ? -errno : overlay_mount(&(struct overlay){fd, fd, layer, source, false, false});
 	return r ? err_set(err, r, "cannot mount overlayfs: %s", err_text(r)) : 0;
+}
+
+/* A failure to ask is not worth failing the start. */
+static void print_access(struct up *u, const struct record_target *t)
+{
+	Larder__V1__StatusReply *status;
+
+	if (node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS, &status,
+			NULL) != 0)
+		return;
+	for (size_t i = 0; i < status->n_mounts; i++) {
+		const Larder__V1__Mount *m = status->mounts[i];
+
+		if (strcmp(m->target, t->target) == 0 && *m->readers)
+			(void)printf("%s: readable by %s%s%s\n", t->dataset, m->readers,
+				     *m->writers ? "; writable by " : "", m->writers);
+	}
+	larder__v1__status_reply__free_unpacked(status, NULL);
 }
 
 static int mount_one(struct up *u, size_t i, struct err *err)
@@ -342,6 +360,7 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	else
 		(void)printf("%s: version %llu, %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
 			     human_amount(p.files, "file").text, bytes, t->target);
+	print_access(u, t);
 	bytes_format(u->o->overlay_bytes, bytes);
 	if (u->o->overlay_bytes && !t->is_added)
 		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,

@@ -75,8 +75,8 @@ const struct option_spec up_option_specs[] = {
 	 "Datasets, Secrets and CacheQuotas as YAML or JSON; also a directory or - (repeatable)"},
 	{UP_MOUNT, 0, "mount", "DIR",
 	 "an empty directory; several Datasets go to DIR/NAME. Optional with --s3"},
-	{UP_ALLOW_OTHER, 0, "allow-other", NULL,
-	 "let all users use the mounts (default: only you and root, unless spec.access is set)"},
+	{UP_ALLOW_OTHER, 0, "allow-other", "[=write]",
+	 "let all users use the mounts; with =write, also write to those of --write (default: only you and root)"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
 	{UP_AT, 0, "at", "TIME", "with a URL: show a versioned bucket as it was then, like \"1h ago\""},
 	{UP_FORCE, 0, "force", NULL, "with --at: also if the bucket may have lost files of that time"},
@@ -468,7 +468,10 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		return set_size("overlay-size", value, MEMORY_LEAST, &o->overlay_bytes, err);
 	case UP_ALLOW_OTHER:
 		o->allow_other = true;
-		return 0;
+		o->url.lets_others_write = value != NULL;
+		return !value || strcmp(value, "write") == 0
+			       ? 0
+			       : err_set(err, -EINVAL, "--allow-other=%.40s: the only value is write", value);
 	case UP_DISCARD:
 		o->discard_pending = true;
 		return 0;
@@ -533,6 +536,10 @@ static int complete_cluster(struct up_options *o, struct err *err)
 		return err_set(
 			err, -EINVAL,
 			"--set cannot be combined with --join; change the Datasets that the operator reads");
+	if (o->url.lets_others_write && !o->url.write)
+		return err_set(err, -EINVAL,
+			       "--allow-other=write needs --write; with Dataset files, use --allow-other, "
+			       "and spec.access says who may write");
 	if (o->chunks && !o->join)
 		return err_set(err, -EINVAL, "--chunks needs --join");
 	if (!o->masters && !o->nodes)

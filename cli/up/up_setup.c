@@ -485,21 +485,6 @@ static int take_lines(struct up *u, char *text, struct err *err)
 	return 0;
 }
 
-/* The masters refuse it too, but the operator would go on trying. */
-static int check_held_format(const char *label, const char *text, size_t len, struct err *err)
-{
-	CLEANUP(dataset_file_free) struct dataset_file *f = NULL;
-	int r = dataset_file_parse(label, text, len, &f, err);
-
-	for (size_t i = 0; !r && i < f->dataset_count; i++)
-		if (f->datasets[i]->write.mode == WRITE_CACHE)
-			r = err_set(
-				err, -ERR_UNSUPPORTED,
-				"Dataset %s: write.mode: Cache needs the newest metadata format; remove --hold-format",
-				f->datasets[i]->name);
-	return r;
-}
-
 static int examine_document(struct up *u, const struct up_document *d, struct err *err)
 {
 	CLEANUP(text_wipe) char *text = NULL;
@@ -509,9 +494,9 @@ static int examine_document(struct up *u, const struct up_document *d, struct er
 	if (r)
 		return err_set(err, r, "%s/%s: %s", u->run, d->name, err_text(r));
 	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++)
-		u->record.targets[i].sets_access |=
-			documents_set_access(text, len, u->record.targets[i].dataset);
-	return u->o->hold_format ? check_held_format(d->label, text, len, err) : 0;
+		u->record.targets[i].admits_group |=
+			documents_set_group(text, len, u->record.targets[i].dataset);
+	return 0;
 }
 
 int up_read_datasets(struct up *u, struct err *err)

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -14,17 +15,19 @@
 
 #include "cli/commands.h"
 #include "cli/node_client.h"
+#include "cli/up/overrides.h"
 #include "cli/up/up.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/base/text_file.h"
 #include "common/base/version.h"
 
 #define TRY_S         10 /* for a program to tell its version */
 #define DRAIN_POLL_US 200000
 
-#define OLDEST_LIVE_VERSION "0.5.0"
+#define OLDEST_LIVE_VERSION "0.6.0"
 
 /* Whether the program starts at all, before anything is touched. */
 static int try_program(const char *folder, const char *name, struct err *err)
@@ -182,6 +185,28 @@ static int wait_drained(const char *name, struct err *err)
 	return 0;
 }
 
+static bool was_opened_by_spec(const char *run_path, const struct record *record)
+{
+	char pattern[INSTANCE_PATH_MAX + sizeof "/files/*"];
+	glob_t files = {};
+	bool found = false;
+
+	(void)snprintf(pattern, sizeof pattern, "%s/files/*", run_path);
+	if (glob(pattern, 0, nullptr, &files) != 0)
+		return false;
+	for (size_t i = 0; !found && i < files.gl_pathc; i++) {
+		CLEANUP(text_wipe) char *text = nullptr;
+		size_t len;
+
+		if (fd_read_file(AT_FDCWD, files.gl_pathv[i], UP_FILE_BYTES_MAX, &text, &len) != 0)
+			continue;
+		for (size_t k = 0; !found && k < record->target_count; k++)
+			found = documents_opened_mount(text, len, record->targets[k].dataset);
+	}
+	globfree(&files);
+	return found;
+}
+
 /* Its mounts keep their access until it stops, which may be at a reboot that nobody watches. */
 static void warn_of_private_mounts(const char *name)
 {
@@ -193,11 +218,11 @@ static void warn_of_private_mounts(const char *name)
 	CLEANUP(fd_close) int run_fd = open(run_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (geteuid() != 0 || run_fd < 0 || record_read(run_fd, &record) != 0)
 		return;
-	if (record.is_open_by_default && record.target_count) {
+	if (record.may_lose_access && was_opened_by_spec(run_path, &record)) {
 		term_line(
 			stderr,
-			"larder: note: after its next start, only root and the user who starts it can use %s, unless "
-			"the Dataset sets spec.access",
+			"larder: note: after its next start, spec.access no longer opens %s to all users, but only to "
+			"its uid and gid, unless the instance has --allow-other",
 			record.mount);
 		if (access(settings, F_OK) == 0)
 			term_line(

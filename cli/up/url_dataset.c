@@ -468,9 +468,11 @@ static int describe_source(struct document *d, struct err *err)
 /* Other users of the machine must not write to the store with the credentials of the one who ran sudo. */
 static void describe_write(struct document *d, cJSON *spec)
 {
+	add_text(d, add_map(d, spec, "write"), "mode", d->options->write);
+	if (d->options->lets_others_write)
+		return;
 	cJSON *access = add_map(d, spec, "access");
 
-	add_text(d, add_map(d, spec, "write"), "mode", d->options->write);
 	add_text(d, access, "mode", "0644");
 	(void)add(d, access, "uid", cJSON_CreateNumber(sudo_caller_uid()));
 	(void)add(d, access, "gid", cJSON_CreateNumber(sudo_caller_gid()));
@@ -540,10 +542,8 @@ int url_dataset_make(const struct url_options *options, const char *mount, char 
 		 : options->write && strcmp(options->write, "Cache") == 0 ? "cache"
 									  : "scratch");
 	if (!options->cluster_name)
-		add_text(&d, add_map(&d, metadata, "annotations"), USER_ACCESS_ANNOTATION,
-			 overrides_set_access(&options->overrides, json_at(spec, "access.uid") != NULL)
-				 ? "true"
-				 : "false");
+		add_text(&d, add_map(&d, metadata, "annotations"), USER_GROUP_ANNOTATION,
+			 overrides_set_group(&options->overrides) ? "true" : "false");
 	char *text = r || d.out_of_memory ? NULL : cJSON_PrintUnformatted(list);
 	*ret = text && !options->overrides.count ? mem_strdup(text) : NULL;
 	if (text && options->overrides.count)

@@ -19,6 +19,7 @@ struct url_options {
 	bool force;        /* with at_ns */
 	bool anonymous;
 	bool serves_s3;
+	bool lets_others_write;
 	const char *
 		cluster_name; /* the Dataset's name in Kubernetes, whose nodes have neither this environment nor these users */
 	struct overrides overrides; /* also for the Datasets of files */

@@ -25,6 +25,8 @@ static int take_value(struct options *o, const struct option_spec *s, char *atta
 	o->value = attached;
 	if (!s->value)
 		return attached ? err_set(err, -EINVAL, "--%s takes no value", s->name) : s->id;
+	if (*s->value == '[')
+		return s->id;
 	if (!attached && o->at < o->argc)
 		o->value = o->argv[o->at++];
 	return o->value ? s->id
@@ -126,7 +128,8 @@ void options_help(const struct option_spec *specs, size_t count, FILE *out)
 		if (specs[i].letter)
 			(void)snprintf(letter, sizeof letter, "-%c, ", specs[i].letter);
 		(void)snprintf(left, sizeof left, "%s--%s%s%s", letter, specs[i].name,
-			       specs[i].value ? " " : "", specs[i].value ? specs[i].value : "");
+			       specs[i].value && *specs[i].value != '[' ? " " : "",
+			       specs[i].value ? specs[i].value : "");
 		(void)fprintf(out, "  %-32s %s\n", left, specs[i].help);
 	}
 }

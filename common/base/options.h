@@ -13,11 +13,12 @@
 #include "common/base/err.h"
 
 struct option_spec {
-	int id;            /* what options_next() answers; above 0, unique in its table */
-	char letter;       /* of the short form; 0: none */
-	const char *name;  /* without dashes */
-	const char *value; /* how help names the value; NULL: takes none */
-	const char *help;  /* for options_help(); NULL if the program has a usage text of its own */
+	int id;           /* what options_next() answers; above 0, unique in its table */
+	char letter;      /* of the short form; 0: none */
+	const char *name; /* without dashes */
+	const char *
+		value; /* how help names the value; NULL: takes none. In brackets, as "[=WHEN]", it is optional */
+	const char *help; /* for options_help(); NULL if the program has a usage text of its own */
 };
 
 enum { OPTIONS_END = 0, OPTIONS_OPERAND = 1 << 20 };

@@ -340,6 +340,8 @@ static struct dataset_list *list_slot(struct dataset *d, struct dataset_source *
 		return &d->write.commit_directories;
 	case F_WRITE_STREAM_FILES:
 		return &d->write.stream_files;
+	case F_WRITE_ATOMIC_FILES:
+		return &d->write.atomic_files;
 	case F_WRITE_SCOPES:
 		return &d->write.scopes;
 	case F_RULE_PATHS:

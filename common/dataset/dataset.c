@@ -52,6 +52,7 @@ struct dataset *dataset_free(struct dataset *d)
 	dataset_list_done(&d->write.commit_files);
 	dataset_list_done(&d->write.commit_directories);
 	dataset_list_done(&d->write.stream_files);
+	dataset_list_done(&d->write.atomic_files);
 	dataset_list_done(&d->write.scopes);
 	(void)mem_free(d->write.defaults.encryption);
 	(void)mem_free(d->write.defaults.encryption_key);

@@ -176,9 +176,10 @@ struct dataset {
 		uint32_t replicas;     /* at least 1 */
 		bool default_replicas; /* the spec gives no number */
 		bool cache;
-		bool exclusive;                                 /* nobody else writes to the source */
-		bool skips_posix_metadata;                      /* readPosixMetadata: false */
-		struct dataset_list commit_files, stream_files; /* globs; none: the default list */
+		bool exclusive;            /* nobody else writes to the source */
+		bool skips_posix_metadata; /* readPosixMetadata: false */
+		struct dataset_list commit_files, stream_files,
+			atomic_files;                           /* globs; none: the default list */
 		struct dataset_list commit_directories, scopes; /* globs */
 		struct source_defaults defaults;                /* owned strings */
 		uint64_t bandwidth;                             /* bytes a second; 0: no limit */

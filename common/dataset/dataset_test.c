@@ -14,7 +14,6 @@
 #include "common/base/rng.h"
 #include "common/dataset/dataset.h"
 #include "common/dataset/assign.h"
-#include "common/dataset/features.h"
 #include "common/dataset/fields.h"
 #include "common/dataset/glob.h"
 
@@ -804,19 +803,6 @@ static void not_reading_posix_metadata_survives_a_message(void **state)
 	(void)dataset_file_free(f);
 }
 
-static void a_node_is_known_by_its_protocol_or_its_features(void **state)
-{
-	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
-
-	assert_int_equal(node_info_protocol(&info), 0);
-	node_info_set_protocol(&info);
-	assert_int_equal(node_info_protocol(&info), PROTOCOL_CURRENT);
-	info.protocol = 0;
-	assert_int_equal(node_info_protocol(&info), PROTOCOL_PREVIOUS);
-	info.n_features--; /* as 0.4.0, which lacks format 5 */
-	assert_int_equal(node_info_protocol(&info), 0);
-}
-
 static void a_secret_survives_the_way_through_a_message(void **state)
 {
 	struct dataset_file *f = parsed(
@@ -963,7 +949,6 @@ int main(void)
 		cmocka_unit_test(one_identity_shares_only_what_the_user_has_left_open),
 		cmocka_unit_test(only_an_identity_of_the_common_environment_is_shared_unasked),
 		cmocka_unit_test(not_reading_posix_metadata_survives_a_message),
-		cmocka_unit_test(a_node_is_known_by_its_protocol_or_its_features),
 		cmocka_unit_test(a_secret_survives_the_way_through_a_message),
 		cmocka_unit_test(
 			quotas_survive_the_way_through_a_message_that_is_trusted_no_more_than_a_file),

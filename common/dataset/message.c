@@ -364,6 +364,8 @@ static int put_write(Larder__V1__Dataset *m, const struct dataset *d)
 	if (r == 0)
 		r = put_list(&m->write->n_stream_files, &m->write->stream_files, &d->write.stream_files);
 	if (r == 0)
+		r = put_list(&m->write->n_atomic_files, &m->write->atomic_files, &d->write.atomic_files);
+	if (r == 0)
 		r = put_list(&m->write->n_scopes, &m->write->scopes, &d->write.scopes);
 	if (r == 0)
 		r = put_list(&m->write->n_commit_directories, &m->write->commit_directories,
@@ -660,6 +662,7 @@ static void take_write(struct taking *t, const Larder__V1__WritePolicy *m)
 	take_list(t, F_WRITE_COMMIT_FILES, m->n_commit_files, m->commit_files);
 	take_list(t, F_WRITE_COMMIT_DIRECTORIES, m->n_commit_directories, m->commit_directories);
 	take_list(t, F_WRITE_STREAM_FILES, m->n_stream_files, m->stream_files);
+	take_list(t, F_WRITE_ATOMIC_FILES, m->n_atomic_files, m->atomic_files);
 	take_list(t, F_WRITE_SCOPES, m->n_scopes, m->scopes);
 	take_text(t, F_WRITE_ENCRYPTION, m->encryption);
 	take_text(t, F_WRITE_ENCRYPTION_KEY, m->encryption_key);

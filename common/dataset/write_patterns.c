@@ -1,10 +1,12 @@
 #include "common/dataset/write_patterns.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <string.h>
 
 #include "common/base/mem.h"
 #include "common/dataset/assign.h"
+#include "common/dataset/glob.h"
 
 /* Of all patterns that are applied to each written file, once their braces are expanded. */
 #define ALTERNATIVES_MAX   320u
@@ -17,11 +19,14 @@ static char default_commit_files[] =
 	"version-hint.text,_latest.manifest,*.index,*.index.json,*.metadata.json,"
 	"{_delta_log,_versions,.hoodie,_spark_metadata}/**}";
 
-/* Not *.csv or *.jsonl, because half a table still parses. */
 static char default_stream_files[] =
 	"**/{*.log,*.out,*.err,log,log.txt,logs.txt,stdout,stderr,stdout.txt,stderr.txt,"
 	"*.log.[0-9],log[_-]*.txt,*[_-]log.txt,{log,logs}/*.txt,"
 	"metrics.csv,metrics.jsonl,events.out.tfevents.*,*.wandb}";
+
+/* Half of such a file is useless, and the libraries that write them close them. */
+static char default_atomic_files[] =
+	"**/*{.pt,.pth,.pth.tar,.ckpt,.safetensors,.gguf,.distcp,.npy,.npz,.pkl,.h5,.keras,.msgpack,model*.bin}";
 
 /* ---- limits ---- */
 
@@ -57,7 +62,8 @@ int dataset_check_pattern_limits(const struct dataset *d, struct err *err)
 	} fields[] = {{F_WRITE_SCOPES, &d->write.scopes},
 		      {F_WRITE_COMMIT_DIRECTORIES, &d->write.commit_directories},
 		      {F_WRITE_COMMIT_FILES, &d->write.commit_files},
-		      {F_WRITE_STREAM_FILES, &d->write.stream_files}};
+		      {F_WRITE_STREAM_FILES, &d->write.stream_files},
+		      {F_WRITE_ATOMIC_FILES, &d->write.atomic_files}};
 	struct cost sum = {0};
 	int r = 0;
 
@@ -140,6 +146,8 @@ int write_patterns_resolve(struct dataset *d)
 
 	if (!r)
 		r = resolve(&d->write.stream_files, default_stream_files);
+	if (!r)
+		r = resolve(&d->write.atomic_files, default_atomic_files);
 	return r ? r : resolve(&d->write.scopes, NULL);
 }
 
@@ -148,12 +156,40 @@ static bool matches(struct glob_cache *cache, struct dataset_list list, const ch
 	return glob_cache_match(cache, list.items, list.count, path, len);
 }
 
+static size_t copy_in_lower_case(char to[GLOB_MAX + 1], const char *text)
+{
+	size_t len = strnlen(text, GLOB_MAX);
+
+	for (size_t i = 0; i < len; i++)
+		to[i] = (char)tolower((unsigned char)text[i]);
+	to[len] = '\0';
+	return len;
+}
+
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path)
 {
 	const struct dataset_list defaults = {.items = (char *[]){default_stream_files}, .count = 1};
 
 	return matches(cache, d->write.stream_files.count ? d->write.stream_files : defaults, path,
 		       strlen(path));
+}
+
+bool write_patterns_match_atomic(const struct dataset *d, const char *path)
+{
+	const struct dataset_list list =
+		d->write.atomic_files.count
+			? d->write.atomic_files
+			: (struct dataset_list){.items = (char *[]){default_atomic_files}, .count = 1};
+	char lower[GLOB_MAX + 1], pattern[GLOB_MAX + 1];
+	size_t len = copy_in_lower_case(lower, path);
+
+	for (size_t i = 0; i < list.count; i++) {
+		(void)copy_in_lower_case(pattern, list.items[i]);
+		if (glob_match(list.items[i], path, strlen(path)) ||
+		    (!glob_error(pattern) && glob_match(pattern, lower, len)))
+			return true;
+	}
+	return false;
 }
 
 bool write_patterns_match_line_records(const char *path)
@@ -213,7 +249,8 @@ char *write_patterns_warning(const struct dataset *d)
 	} fields[] = {{"scopes", d->write.scopes},
 		      {"commitDirectories", d->write.commit_directories},
 		      {"commitFiles", d->write.commit_files},
-		      {"streamFiles", d->write.stream_files}};
+		      {"streamFiles", d->write.stream_files},
+		      {"atomicFiles", d->write.atomic_files}};
 	const char *advice = NULL;
 
 	for (size_t f = 0; f < LENGTH(fields); f++)
@@ -280,14 +317,14 @@ static char *warn_of_split_job(const struct dataset *d, struct glob_cache *cache
 		(int)(name - path), path, name);
 }
 
-static char *warn_of_depth(struct glob_cache *cache, struct dataset_list streams, const char *path,
-			   const char *name)
+static char *warn_of_depth(struct glob_cache *cache, const char *field, struct dataset_list list,
+			   const char *path, const char *name)
 {
-	return streams.count && name != path && matches(cache, streams, name, strlen(name)) &&
-			       !matches(cache, streams, path, strlen(path))
-		       ? mem_printf("spec.write.streamFiles matches %s, but not %s; "
+	return list.count && name != path && matches(cache, list, name, strlen(name)) &&
+			       !matches(cache, list, path, strlen(path))
+		       ? mem_printf("spec.write.%s matches %s, but not %s; "
 				    "to match in every directory, begin the pattern with **/",
-				    name, path)
+				    field, name, path)
 		       : NULL;
 }
 
@@ -307,7 +344,11 @@ char *write_patterns_warning_for(const struct dataset *d, struct glob_cache *cac
 		text = warn_of_mount_point(d->write.scopes.items[i], path);
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	text = text ? text : warn_of_split_job(d, cache, path, name);
-	text = text ? text : warn_of_depth(cache, d->write.stream_files, path, name);
+	text = text ? text : warn_of_depth(cache, "streamFiles", d->write.stream_files, path, name);
+	text = text ? text : warn_of_depth(cache, "atomicFiles", d->write.atomic_files, path, name);
+	text = text ? text
+		    : warn_of_directory(cache, "atomicFiles", d->write.atomic_files, default_atomic_files,
+					path);
 	return text ? text
 		    : warn_of_directory(cache, "streamFiles", d->write.stream_files, default_stream_files,
 					path);

@@ -7,7 +7,7 @@
 #include "common/dataset/dataset.h"
 #include "common/dataset/glob_set.h"
 
-#define PATTERNS_DEFAULTS "+defaults" /* as an item of commitFiles or streamFiles */
+#define PATTERNS_DEFAULTS "+defaults" /* as an item of a list of files */
 
 /* 0, or -EINVAL with a message that names the field. Only for new specs: stored ones may be from a release without these limits. */
 MUST_CHECK int dataset_check_pattern_limits(const struct dataset *d, struct err *err);
@@ -21,7 +21,10 @@ MUST_CHECK int write_patterns_resolve(struct dataset *d);
 /* Whether @path matches write.streamFiles, or its default. */
 bool write_patterns_match_stream(const struct dataset *d, struct glob_cache *cache, const char *path);
 
-/* Whether the name at @path is that of a file with one record on each line. */
+/* Whether @path matches write.atomicFiles, or its default, in any letter case. */
+bool write_patterns_match_atomic(const struct dataset *d, const char *path);
+
+/* Whether the name at @path is that of a file with one record on each line. Only for a data group of format 6. */
 bool write_patterns_match_line_records(const char *path);
 
 /* write.commitFiles, or its default; borrowed. */

@@ -92,6 +92,7 @@ static void mistakes_get_a_warning(void **state)
 		{"commitFiles: ['**/_log']", "t/_log/0", "commitFiles matches the directory t/_log,"},
 		{"commitFiles: ['**/_log/']", "t/_log/a/0", NULL},
 		{"commitFiles: [+defaults, DONE]", "latest/f", NULL},
+		{"atomicFiles: ['*.bin']", "job/a.bin", "atomicFiles matches a.bin"},
 		{"streamFiles: [logs]", "logs/a", "streamFiles matches"},
 		{"streamFiles: ['*.log']", "job/a.log", "begin the pattern with"},
 		{"streamFiles: ['**/*.log']", "job/a.log", NULL},

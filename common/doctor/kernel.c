@@ -7,9 +7,9 @@
 
 static _Atomic int64_t offered = -1;
 
-void doctor_note_kernel(uint32_t flags2)
+void doctor_note_kernel(uint32_t flags2, bool is_private)
 {
-	offered = flags2;
+	offered = flags2 | (is_private ? FUSE_INIT2_ALLOW_IDMAP : 0);
 }
 
 void doctor_add_kernel(struct doctor_report *r)

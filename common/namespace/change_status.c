@@ -75,6 +75,7 @@ const char *change_wait_text(NsWait wait)
 		[NS_WAIT(FOR_CONTENTS)] = "the directory is incomplete without that",
 		[NS_WAIT(FOR_BANDWIDTH)] = "an earlier checkpoint gets the bandwidth first",
 		[NS_WAIT(FOR_SPILL)] = "a part of the file is already on its way to the store",
+		[NS_WAIT(FOR_PARTNER)] = "a database and its log are uploaded together",
 	};
 
 	return (size_t)wait < LENGTH(texts) ? texts[wait] : "";
@@ -100,6 +101,8 @@ const char *change_defect(const NsChange *c)
 		return "a change that is not of a file has a sealed version";
 	if (c->sealed && (!c->sealed->inode || !c->sealed->cut_ns))
 		return "a sealed version has no content or no cut";
+	if (c->joint && (!c->claimed_ns || c->joint->claimed_ns != c->claimed_ns))
+		return "a joint claim has outlived its claim";
 	if (c->kept && c->removed)
 		return "a deletion keeps a version for a rewrite";
 	return NULL;

@@ -304,6 +304,7 @@ static void visit_change(struct visit *v)
 		needs_scope(v, c->sealed->scope);
 	needs_version(v, c->sealed ? c->sealed->inode : 0);
 	needs_version(v, c->kept ? c->kept->inode : 0);
+	needs_version(v, c->joint ? c->joint->content : 0);
 }
 
 static uint64_t hash_amounts(const char *tenant, uint64_t bytes, uint64_t files)
@@ -344,6 +345,7 @@ static void visit_totals(struct visit *v)
 				      {TABLE_MARKER, totals->markers},
 				      {TABLE_HIDDEN, totals->hidden},
 				      {TABLE_WINNER, totals->winners},
+				      {TABLE_UNANSWERED, totals->unanswered},
 				      {TABLE_FENCE, totals->fences},
 				      {TABLE_SPILL, totals->spills},
 				      {TABLE_DELEGATION, totals->delegations}};
@@ -416,6 +418,7 @@ static const struct {
 	[TABLE_CONFLICT] = {.visit = visit_conflict, .is_counted = true},
 	[TABLE_HIDDEN] = {.is_counted = true},
 	[TABLE_WINNER] = {.is_counted = true},
+	[TABLE_UNANSWERED] = {.is_counted = true},
 	[TABLE_READER] = {.is_counted = true},
 	[TABLE_MARKER] = {.is_counted = true},
 	[TABLE_FENCE] = {.is_counted = true},

@@ -37,16 +37,24 @@ static bool is_format_4(const NsRequest *q)
 	       !q->filled_directory;
 }
 
-/* A request with an operation or a field that format 6 has added belongs here. */
 static bool is_format_5(const NsRequest *q)
 {
-	return q->op <= NS_OP(FILL) && !q->evictable && !q->eviction && !q->line_records &&
+	return q->op <= NS_OP(FILL) && !q->evictable && !q->eviction && !q->keeps_written &&
 	       !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata && !q->seen_inode;
+}
+
+/* A request with an operation or a field that format 7 has added belongs here. */
+static bool is_format_6(const NsRequest *q)
+{
+	for (size_t i = 0; i < q->n_entries; i++)
+		if (q->entries[i]->upload_ns || q->entries[i]->previous_is_inside)
+			return false;
+	return !q->finds_unanswered && !(q->attributes && q->attributes->upload_ns);
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)
 {
 	return (format >= 2 || is_format_1(q)) && (format >= 3 || is_format_2(q)) &&
 	       (format >= 4 || is_format_3(q)) && (format >= 5 || is_format_4(q)) &&
-	       (format >= 6 || is_format_5(q));
+	       (format >= 6 || is_format_5(q)) && (format >= 7 || is_format_6(q));
 }

@@ -9,10 +9,10 @@
 
 #include <stdint.h>
 
-#define NAMESPACE_FORMAT 6u /* the newest; the host says which one applies */
+#define NAMESPACE_FORMAT 7u /* the newest; the host says which one applies */
 /* The oldest format that answers calls. A data group below it only applies its log, until its leader has raised it. So the
  * behaviors up to this format matter only to the state machine, and nodes take them for granted. */
-#define NAMESPACE_FORMAT_SERVED 5u
+#define NAMESPACE_FORMAT_SERVED 6u
 
 #define FIRST_OF_FORMAT(format) ((format) << 8)
 
@@ -104,7 +104,7 @@ enum ns_behavior {
 	NS_ROOM_WANTED, /* The totals say when a writer last waited for staging space */
 	NS_FILLS,       /* Only the latest attempt to fill a new volume can change it */
 
-	/* Format 6, which is not released yet */
+	/* Format 6 */
 	NS_KILL_REPORTS = FIRST_OF_FORMAT(6), /* A kill keeps line records, and any undo fails a flush */
 	NS_DELEGATED_LOCKS, /* A node may arbitrate the locks of a file until another asks for one */
 	NS_OPEN_LOGS,       /* WriteThrough uploads a stream that stays open */
@@ -122,6 +122,16 @@ enum ns_behavior {
 	NS_CLONES,        /* The clones of a snapshot do not count as files */
 	NS_ADOPTIONS,     /* A delegation can cover what its holder has not made under it */
 	NS_CREATED_STREAMS, /* A file can be a stream before its first commit */
+
+	/* Format 7, which is not released yet */
+	NS_KEPT_COPIES =
+		FIRST_OF_FORMAT(7), /* What a kill sets aside is unlisted, follows its file, and expires */
+	NS_NOTICE_DEPTHS,           /* A notice fails one flush of each directory above it */
+	NS_LATE_UPLOADS,     /* Unanswered uploads are remembered, and deleted if they arrive after all */
+	NS_IDLE_DIRECTORIES, /* A Cache volume keeps its empty directories until metadata is short */
+	NS_EMPTY_SEALS,      /* A namespace that has become empty can be sealed as an unused one is */
+	NS_JOINT_CLAIMS,     /* A database and its logs are uploaded as of one moment */
+	NS_INNER_COPIES,     /* In an object store, the previous copy of a directory lies inside it */
 };
 
 /* The first format that has @behavior. */

@@ -12,6 +12,7 @@
 #define FIRST_FIELD_OF_FORMAT_4 130u
 #define FIRST_FIELD_OF_FORMAT_5 170
 #define FIRST_FIELD_OF_FORMAT_6 210
+#define FIRST_FIELD_OF_FORMAT_7 230
 
 /* A request with only @field, which is 1 or has one byte or item. The caller frees it. */
 static NsRequest *request_with(const ProtobufCFieldDescriptor *field)
@@ -37,7 +38,8 @@ static void each_format_refuses_every_later_field(void **state)
 		assert_non_null(q);
 		uint32_t format = f->id < FIRST_FIELD_OF_FORMAT_5   ? 4
 				  : f->id < FIRST_FIELD_OF_FORMAT_6 ? 5
-								    : 6;
+				  : f->id < FIRST_FIELD_OF_FORMAT_7 ? 6
+								    : 7;
 		assert_true(ns_format_accepts(format, q));
 		if (ns_format_accepts(format - 1, q))
 			fail_msg("format %u accepts %s", format - 1, f->name);

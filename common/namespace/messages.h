@@ -25,6 +25,7 @@ typedef Larder__Ns__Headers NsHeaders;
 typedef Larder__Ns__Eviction NsEviction;
 typedef Larder__Ns__HoldReport NsHoldReport;
 typedef Larder__Ns__Inode NsInode;
+typedef Larder__Ns__JointClaim NsJointClaim;
 typedef Larder__Ns__Lease NsLease;
 typedef Larder__Ns__Lifetime NsLifetime;
 typedef Larder__Ns__Lock NsLock;
@@ -42,6 +43,7 @@ typedef Larder__Ns__Request NsRequest;
 typedef Larder__Ns__Scope NsScope;
 typedef Larder__Ns__SuspendedLease NsSuspendedLease;
 typedef Larder__Ns__Totals NsTotals;
+typedef Larder__Ns__Unanswered NsUnanswered;
 typedef Larder__Ns__Unsynced NsUnsynced;
 typedef Larder__Ns__Usage NsUsage;
 typedef Larder__Ns__Version NsVersion;
@@ -78,23 +80,26 @@ typedef Larder__Ns__Xattr NsXattr;
 #define NS_SESSION_NS     (5 * NS_SECOND) /* read leases last so long after a WATCH was sent */
 #define NS_SPILL_PREFIX \
 	".larder-moved-spill-" /* of temporary objects that have blobs; equals SOURCE_SPILL_PREFIX */
-#define NS_TEMPORARY_PREFIX ".larder-moved-"      /* of the objects that a change with `parks` makes */
-#define NS_REPORTED_MAX     4096u                 /* files in one HoldReport */
-#define NS_EVICTED_MAX      256u                  /* files by one request, since each revokes read leases */
-#define NS_OPENERS_MAX      32u                   /* nodes that a survey can name */
-#define NS_MARKER_PREFIX    ".larder-incomplete-" /* followed by the name of a directory beside it */
-#define NS_PREVIOUS_PREFIX \
-	".larder-previous-"           /* likewise; a marker that is not empty says that this copy is whole */
-#define NS_ROOT_RIGHTS ".larder-root" /* the object with the mode and owner of a private root */
-#define NS_SCOPE_BITS  0xffffffu
-#define NS_LINKS_MAX   1000u
-#define NS_XATTR_BYTES (16u << 10) /* of all names and values of a file */
+#define NS_TEMPORARY_PREFIX ".larder-moved-"        /* of the objects that a change with `parks` makes */
+#define NS_REPORTED_MAX     4096u                   /* files in one HoldReport */
+#define NS_EVICTED_MAX      256u                    /* files by one request, since each revokes read leases */
+#define NS_OPENERS_MAX      32u                     /* nodes that a survey can name */
+#define NS_MARKER_PREFIX    ".larder-incomplete-"   /* followed by the name of a directory beside it */
+#define NS_PREVIOUS_PREFIX  ".larder-previous-"     /* likewise, or by itself inside that directory */
+#define NS_KEPT_PREFIX      ".larder-kept-"         /* of a file with is_kept; equals SOURCE_KEPT_PREFIX */
+#define NS_KEPT_NS          (7 * 86400 * NS_SECOND) /* for so long such a copy, or a notice, lasts */
+#define NS_ROOT_RIGHTS      ".larder-root"          /* the object with the mode and owner of a private root */
+#define NS_SCOPE_BITS       0xffffffu
+#define NS_LINKS_MAX        1000u
+#define NS_XATTR_BYTES      (16u << 10) /* of all names and values of a file */
 
 #define NS_DELEGATION_NS (4 * NS_SECOND) /* its holder uses a delegation for at most so long after asking */
 #define LISTING_STALE    1 /* as Inode.listed_ns: complete, but to be refreshed at the next use */
 #define NS_TAKE_OVER_NS \
 	(NS_DELEGATION_NS * 3 / 2) /* clocks differ, and the holder needs a moment to return it */
-#define NS_DELEGATION_BITS     ((UINT64_C(1) << 48) - 1)
+#define NS_DELEGATION_BITS ((UINT64_C(1) << 48) - 1)
+#define NS_UNRETURNED_KEPT_NS \
+	(7 * 86400 * NS_SECOND)       /* the masters remember one that its holder has not returned */
 #define NS_DELEGATED_NAMES_MAX 65536u /* a larger directory is not delegated */
 
 /* Flags of an XATTR request, as those of setxattr(2). */
@@ -169,6 +174,12 @@ static inline bool ns_is_plain_object(const NsInode *n)
 	return n->whole && !n->lease && !n->link_id;
 }
 
+/* The inode without a name that has what the claim @c is to send; 0: it sends the file's present content. */
+static inline uint64_t ns_claimed_content(const NsChange *c)
+{
+	return c->claimed_version || !c->joint ? c->claimed_version : c->joint->content;
+}
+
 /* Whether @k says that only the masters have some attributes of a file. */
 static inline bool ns_conflict_is_of_attributes(const NsConflict *k)
 {
@@ -190,6 +201,28 @@ bool ns_is_in_previous_copy(const char *path);
 static inline bool ns_is_invisible(const NsInode *n)
 {
 	return n->hidden && !n->stands_in;
+}
+
+/* Whether @n is left out of listings. A kept copy can be looked up by its name. */
+static inline bool ns_is_unlisted(const NsInode *n)
+{
+	return ns_is_invisible(n) || n->is_kept;
+}
+
+/* The bit of Conflict.reported_depths for a flush of @path, which has no final slash. */
+static inline uint64_t ns_depth_bit(const char *path)
+{
+	unsigned depth = *path != '\0';
+
+	for (; *path; path++)
+		depth += *path == '/';
+	return UINT64_C(1) << MIN(depth, 63u);
+}
+
+/* Whether a flush of @path, which covers @k, has failed for it. Before format 7, any flush counts. */
+static inline bool ns_conflict_was_reported(const NsConflict *k, const char *path)
+{
+	return k->reported_depths ? (k->reported_depths & ns_depth_bit(path)) != 0 : k->reported_ns != 0;
 }
 
 /* Whether a conflict copy for this reason is only kept in case somebody wants it. */

@@ -409,6 +409,24 @@ int namespace_keep_last_restore(struct kv *kv, uint64_t dataset, int64_t least_n
 	return r ? r : kv_commit(kv);
 }
 
+static void count_entries(struct txn *t)
+{
+	load_totals(t);
+	t->reply.count = t->totals->files + t->totals->changes + t->totals->delegations +
+			 inode_get(t, NS_ROOT)->entries;
+}
+
+int namespace_is_empty(const struct kv_view *view, uint64_t dataset)
+{
+	struct txn t = {.view = view, .dataset = dataset};
+	int r = txn_run(&t, count_entries);
+
+	txn_done(&t);
+	if (!r)
+		r = kv_error(view);
+	return r ? r : !t.reply.count;
+}
+
 int namespace_is_unused(const struct kv_view *view, uint64_t dataset)
 {
 	struct txn t = {.view = view, .dataset = dataset};

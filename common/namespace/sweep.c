@@ -127,6 +127,7 @@ static void sweep_inode(struct txn *t, const struct scan *s)
 	if (S_ISDIR(n->mode))
 		sweep_directory(t, s);
 	if (!n->whole || n->lease || !n->parent || !plain || n->link_id || n->n_xattrs || n->is_winner ||
+	    n->is_kept ||
 	    (n->headers && (n->headers->n_metadata || has_only_copy_of_headers(t, n->headers))) ||
 	    t->now - n->ctime < IDLE_NS || t->now - inode_get(t, n->parent)->listed_ns < IDLE_NS ||
 	    change_find(t, n->object->path))
@@ -145,6 +146,16 @@ static void sweep_empty_directory(struct txn *t, const struct scan *s)
 	    t->now - n->ctime >= IDLE_NS && !n->is_scope && !n->headers && !n->filler &&
 	    !inode_get(t, n->parent)->is_scope && !locks_exist(t, n->id))
 		(void)inode_release(t, n, RELEASE_REMOVED);
+}
+
+/* Any directory may be the subPath of a pod, or the working directory of a program. So it stays until its room is needed. */
+static void sweep_directory_of_tenant(struct txn *t, const struct scan *s)
+{
+	const NsInode *n = txn_decode(t, NS_TYPE(inode), s->value);
+	const NsAccount *a = S_ISDIR(n->mode) && !n->entries ? usage_account(t, n) : NULL;
+
+	if (a && a->files_max && a->files > a->files_max / 4 * 3)
+		sweep_empty_directory(t, s);
 }
 
 /* Their names sort by age. */
@@ -193,6 +204,9 @@ static void sweep_tables(struct txn *t)
 	if (!txn_has(t, NS_ADOPTIONS))
 		sweep_first_delegations(t);
 	conflicts_sweep(t);
+	kept_files_sweep(t);
+	if (t->totals->unanswered)
+		sweep_table(t, unanswered_scan(t), &t->totals->sweep_unanswered, unanswered_sweep);
 	winners_sweep(t);
 	blobs_sweep_contacts(t);
 	absence_forget_before(t, t->now - MULTIPART_NS);
@@ -205,7 +219,9 @@ static void sweep_tables(struct txn *t)
 		t->reply.more = t->totals->sweep_inode != 0;
 	}
 	if (t->q->evictable && t->totals->cache) {
-		sweep_table(t, inode_scan(t), &t->totals->sweep_inode, sweep_empty_directory);
+		sweep_table(t, inode_scan(t), &t->totals->sweep_inode,
+			    is_full || !txn_has(t, NS_IDLE_DIRECTORIES) ? sweep_empty_directory
+									: sweep_directory_of_tenant);
 		t->reply.more = is_full && t->totals->sweep_inode;
 	}
 	if (t->totals->sweep_link && t->q->stores_links) {

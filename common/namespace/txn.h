@@ -45,6 +45,7 @@ enum table {
 	TABLE_HIDDEN = 'h',
 	TABLE_CACHED = 'U',
 	TABLE_REMOVAL = 'Z',
+	TABLE_UNANSWERED = 'x',
 	TABLE_DELEGATION = 'd',
 	TABLE_ENDED_DELEGATION = 'e',
 	TABLE_GRANT = 'g',
@@ -92,8 +93,9 @@ struct txn {
 	uint64_t dataset;
 	uint32_t format; /* of the data group; it selects the behavior */
 	int64_t now;
-	int64_t rename_ns;        /* not 0: changes are being recorded for the rename of this time */
-	NsDelegation *delegation; /* of which the request is the next record; else NULL */
+	int64_t rename_ns;         /* not 0: changes are being recorded for the rename of this time */
+	NsDelegation *delegation;  /* of which the request is the next record; else NULL */
+	const NsChange *unordered; /* is being planned without regard to the upload order; may be NULL */
 	struct slice request;
 	const NsRequest *q;
 	void (*own_step)(struct txn *t); /* runs in place of the request's operation */

@@ -14,6 +14,9 @@
 /* 1 if no inode number was ever given out or delegated, and no restore can have hidden that; 0 if not; -errno. */
 MUST_CHECK int namespace_is_unused(const struct kv_view *view, uint64_t dataset);
 
+/* The same if it has no entry and nothing pending now. */
+[[nodiscard]] int namespace_is_empty(const struct kv_view *view, uint64_t dataset);
+
 /* 1 if @node is a holder of any blob, 0 if not, or -errno. */
 MUST_CHECK int namespace_has_holder(const struct kv_view *view, uint64_t dataset, const char *node);
 

@@ -162,7 +162,10 @@ bool source_is_temporary(const char *key, size_t len);
 /* Of objects that hold written data until its file is uploaded. Only the masters know when one may be deleted. */
 #define SOURCE_SPILL_PREFIX ".larder-moved-spill-"
 
-/* Whether listings hide @key: it is temporary, or its last component starts with SOURCE_SPILL_PREFIX. */
+/* Of what is kept of a file whose writer was killed. */
+#define SOURCE_KEPT_PREFIX ".larder-kept-"
+
+/* Whether listings hide @key: it is temporary, or its last component starts with one of those two. */
 bool source_is_hidden(const char *key, size_t len);
 
 /* A new operation of @s is known from here on. */

@@ -199,7 +199,8 @@ bool source_is_temporary(const char *key, size_t len)
 
 bool source_is_hidden(const char *key, size_t len)
 {
-	return source_is_temporary(key, len) || name_starts_with(key, len, SOURCE_SPILL_PREFIX);
+	return source_is_temporary(key, len) || name_starts_with(key, len, SOURCE_SPILL_PREFIX) ||
+	       name_starts_with(key, len, SOURCE_KEPT_PREFIX);
 }
 
 struct source *source_idle_shard(struct source *s, bool for_write)

@@ -72,7 +72,8 @@ def test_nothing_is_lost_without_discard_pending(origin, instance, documents):
         assert sorted(os.listdir(mount)) == names(instance) == ["pending", "plain", "scratch", "tagged"]
     assert "replicas" not in instance.cli("status", "scratch", check=0).stdout
     assert [(mount / name / "new").read_bytes() for name in ("pending", "scratch")] == [b"only copy"] * 2
-    apply(instance, documents(plain="", other=""), "--discard-pending")
+    apply(instance, documents(plain="", other="") + scratch.replace("name: scratch", "name: empty"), "--discard-pending")
+    apply(instance, documents(plain="", other=""))
     assert sorted(os.listdir(mount)) == names(instance) == ["other", "plain"]
 
 

@@ -141,6 +141,9 @@ def test_scratch_files_are_not_deleted_by_a_start_with_another_dataset(instance)
     assert refused.returncode == 1 and "default/work" in refused.stderr and "--discard-pending" in refused.stderr
     instance.start(scratch("work"))
     assert (instance.mount / "a").read_bytes() == b"the only copy"
+    (instance.mount / "a").unlink()
+    instance.down()
+    instance.start(scratch("other"))
 
 
 def test_more_replicas_than_nodes_are_refused(instance):

@@ -60,7 +60,7 @@ def test_a_write_back_put_does_not_wait_for_the_store(origin, instance):
     (copy,) = instance.mount.glob("t/.private.conflict-*")
     assert files_of(bucket) == {"t/first": b"", "t/new": b"", "t/deleted": b"",
                                 "t/listed": b"ours", "t/private": b"ours", f"t/{copy.name}": b"theirs"}
-    assert copy.stat().st_mode & 0o777 == 0o600 and "replaced" in instance.cli("pending", check=0).stdout
+    assert copy.stat().st_mode & 0o777 == 0o600 and "\nkept " in instance.cli("pending", check=0).stdout
 
 
 def test_a_conditional_put_waits_for_earlier_files_unless_the_dataset_is_exclusive(origin, instance):

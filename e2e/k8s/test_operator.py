@@ -569,7 +569,7 @@ def test_kstatus_and_kubectl_get_say_how_each_kind_is(plane, start):
         assert kstatus(*(kube.ask("PATCH", path, {"spec": spec}) for path, spec in changes.items())) == ["InProgress"] * len(changes)
     kube.make("/api/v1/nodes", "left")  # without its Node, the operator has the masters forget it
     left = Patient(plane.group, plane.api, "node", "left")
-    left.ask("Leave", asks.LeaveRequest(incarnation=left.ask("RegisterNode", asks.RegisterRequest(instance=1, info={"protocol": 6}, clock_ns=time.time_ns())).incarnation))
+    left.ask("Leave", asks.LeaveRequest(incarnation=left.ask("RegisterNode", asks.RegisterRequest(instance=1, info={"protocol": 7}, clock_ns=time.time_ns())).incarnation))
     kube.make(f"{OURS}/cachenodes", "left", apiVersion="larder.dev/v1alpha1", kind="CacheNode")
     lost, source = f"{OURS}/cachenodes/left", {"file": {"path": str(plane.folder / "src")}}
     dataset = plane.make(home, "Dataset", "data", sources=[{"file": {"path": str(plane.folder / "none")}}])

@@ -131,7 +131,7 @@ def test_nodes_join_by_tokens_that_are_good_once(group, api):  # noqa: F811
             node.join(token or " ")
         assert refused.value.code() == grpc.StatusCode.PERMISSION_DENIED
     node.join()
-    registered = node.client().ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 6}, clock_ns=time.time_ns()))
+    registered = node.client().ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 7}, clock_ns=time.time_ns()))
     assert registered.incarnation
     with pytest.raises(grpc.RpcError) as refused:
         node.join()  # with another key

@@ -19,9 +19,10 @@ from masters import Group, Master
 from test_masters import Client, api, dataset, group, grpc  # noqa: F401
 
 ROOT_INODE = 1
-NEWEST_FORMAT = 6
-NODE_OF_0_4 = {"version": "0.4.0", "features": ["write", "write.format4"]}
+NEWEST_FORMAT = 7
+HELD_FORMAT = 6
 NODE_OF_0_5 = {"version": "0.5.0", "features": ["write", "write.format4", "write.format5"]}
+NODE_OF_0_6 = {"version": "0.6.0", "protocol": 6}
 
 
 def writable(api, name):  # noqa: F811
@@ -71,7 +72,7 @@ def single(folder):
 
 def announce_node(masters, api, info=None):  # noqa: F811
     """Registers a node, by default of this release, so that data groups are raised to the newest format."""
-    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info=info or {"protocol": 6})
+    request = api[0].RegisterRequest(instance=1, capacity_bytes=1, info=info or {"protocol": 7})
     Client(masters, api, "node", "n").ask("RegisterNode", request)
 
 
@@ -82,24 +83,24 @@ def settled(group, number, voters):  # noqa: F811
 
 
 def test_a_node_before_the_previous_release_is_refused(single, api):  # noqa: F811
-    with pytest.raises(grpc.RpcError, match=r"version 0.4.0\) is older than 0.5.0"):
-        announce_node(single, api, NODE_OF_0_4)
+    with pytest.raises(grpc.RpcError, match=r"version 0.5.0\) is older than 0.6.0"):
+        announce_node(single, api, NODE_OF_0_5)
 
 
 def test_a_node_of_the_previous_release_holds_the_format_until_it_is_upgraded(single, api):  # noqa: F811
-    announce_node(single, api, NODE_OF_0_5)
+    announce_node(single, api, NODE_OF_0_6)
     out = Namespace(single, api, "out")
-    assert out.call(False, op="POLL").format == 5
+    assert out.call(False, op="POLL").format == HELD_FORMAT
     assert "not all live nodes" in str(out.operator.ask("Writes", api[2].Empty()))
     announce_node(single, api)
     wait_for("the raise", lambda: out.call(False, op="POLL").format == NEWEST_FORMAT)
     with pytest.raises(grpc.RpcError, match="has a format that node n"):
-        announce_node(single, api, NODE_OF_0_5)
+        announce_node(single, api, NODE_OF_0_6)
 
 
 def test_a_new_group_is_raised_without_any_node(single, api):  # noqa: F811
     out = Namespace(single, api, "out")
-    assert out.call(False, op="POLL").format == 5
+    assert out.call(False, op="POLL").format == HELD_FORMAT
     announce_node(single, api)
     assert out.call(False, op="POLL").format == NEWEST_FORMAT
 
@@ -151,18 +152,16 @@ def test_an_unused_namespace_is_sealed_for_a_corrected_spec(single, api):  # noq
         out.mkdir("a")
 
 
-@pytest.mark.parametrize("is_removed", [False, True])
-def test_a_first_write_prevents_the_seal_for_a_corrected_spec(single, api, is_removed):  # noqa: F811
+def test_a_first_write_prevents_the_seal_for_a_corrected_spec(single, api):  # noqa: F811
     announce_node(single, api)
     out = Namespace(single, api, "out")
     out.call(False, op="POLL")
     with pytest.raises(grpc.RpcError, match="has never held a file"):
         out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
     out.mkdir("a")  # it is not pending, so an ordinary seal would succeed
-    if is_removed:
-        assert out.call(True, op="REMOVE", path="a", directory=True, client=out.client, client_sequence=next(out.sequence)).error == 0
     with pytest.raises(grpc.RpcError, match="has held files"):
         out.send(out.operator, "SealNamespace", request=b"unused")
+    assert out.call(True, op="REMOVE", path="a", directory=True, client=out.client, client_sequence=next(out.sequence)).error == 0
     with pytest.raises(grpc.RpcError, match="create another Dataset"):
         out.operator.ask("PutDataset", corrected(api, "out"), timeout=0)
     out.mkdir("b")

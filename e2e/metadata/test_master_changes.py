@@ -329,7 +329,7 @@ def ahead_s(masters, api, master):  # noqa: F811
     """How far its wall clock is ahead of ours."""
     clock = Client(masters, api, "node", f"clock-{time.time_ns()}")
     clock.at = master.number - 1
-    return -clock.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 6}, clock_ns=time.time_ns())).clock_off_ns / 1e9
+    return -clock.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 7}, clock_ns=time.time_ns())).clock_off_ns / 1e9
 
 
 def jump(masters, api, leader):  # noqa: F811

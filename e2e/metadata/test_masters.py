@@ -217,15 +217,15 @@ def test_a_stream_of_credentials_is_taken_up_to_one_that_is_refused(group, api):
 def test_a_killed_node_comes_back_when_it_was_silent_for_long(group, api):
     node = Client(group, api, "node", "n1")
     wait_for("all to follow one leader", group.leader)
-    first = node.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 6}, clock_ns=time.time_ns())).incarnation
+    first = node.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 7}, clock_ns=time.time_ns())).incarnation
     with pytest.raises(grpc.RpcError) as refused:
-        node.ask("RegisterNode", api[0].RegisterRequest(instance=2, info={"protocol": 6}, clock_ns=time.time_ns()))
+        node.ask("RegisterNode", api[0].RegisterRequest(instance=2, info={"protocol": 7}, clock_ns=time.time_ns()))
     assert refused.value.code() == grpc.StatusCode.ALREADY_EXISTS
     assert f"its incarnation is {first}" in refused.value.details()
 
     def again():
         try:
-            return node.ask("RegisterNode", api[0].RegisterRequest(instance=2, info={"protocol": 6}, clock_ns=time.time_ns())).incarnation
+            return node.ask("RegisterNode", api[0].RegisterRequest(instance=2, info={"protocol": 7}, clock_ns=time.time_ns())).incarnation
         except grpc.RpcError as e:
             assert e.code() == grpc.StatusCode.ALREADY_EXISTS
             return 0
@@ -239,7 +239,7 @@ def test_the_report_of_a_node_that_was_removed_does_not_stay_with_the_leader(gro
         return [one.node for one in operator.ask("Reports", api[0].ReportsRequest()).reports]
     assert reporters() == []
     for node in nodes.values():
-        incarnation = node.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 6}, clock_ns=time.time_ns())).incarnation
+        incarnation = node.ask("RegisterNode", api[0].RegisterRequest(instance=1, info={"protocol": 7}, clock_ns=time.time_ns())).incarnation
         node.ask("Heartbeat", api[0].HeartbeatRequest(incarnation=incarnation, report=b"well"))
         node.ask("Leave", api[0].LeaveRequest(incarnation=incarnation))
     assert reporters() == ["goes", "stays"]

@@ -17,7 +17,7 @@ from harness import sha256
 from loads import cpu_seconds, own
 from masters import Group, Master
 from power import made_disk, shut_down
-from test_data_groups import NEWEST_FORMAT, NODE_OF_0_5, Namespace, announce_node, single, writable  # noqa: F401
+from test_data_groups import HELD_FORMAT, NEWEST_FORMAT, NODE_OF_0_6, Namespace, announce_node, single, writable  # noqa: F401
 from test_masters import api, dataset, group, grpc  # noqa: F401
 
 WRITERS = 32  # of larder-namespace
@@ -127,7 +127,7 @@ def old_group(folder, released, request):
 def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  # noqa: F811
     """One master runs a program that names conflict copies differently, as if a release had changed a rule."""
     out, odd = Namespace(group, api, "out"), group.masters[3]
-    announce_node(group, api, NODE_OF_0_5)
+    announce_node(group, api, NODE_OF_0_6)
     out.mkdir("first")
     wait_until_equal(group)
     changed = group.folder / "changed/libexec/larder/larder-master"
@@ -135,7 +135,7 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     changed.write_bytes(odd.program.read_bytes().replace(b".conflict-%", b".conflict\0%"))
     changed.chmod(0o755)
     restart(odd, program=group.folder / "changed")
-    with_store = {"path_max": 1024, "write_back": True, "urgent": True, "format": 5}
+    with_store = {"path_max": 1024, "write_back": True, "urgent": True, "format": HELD_FORMAT}
     assert out.call(True, op="IMPORT", **with_store).error == 0
     link = {"mode": stat.S_IFLNK | 0o777, "target": "t"}
     assert out.call(True, op="CREATE", path="f", attributes=link, stores_links=True, **with_store).error == 0
@@ -147,7 +147,7 @@ def test_replicas_that_differ_are_reported_and_keep_their_format(group, api):  #
     announce_node(group, api)
     wait_for("the reason", lambda: "state differs" in str(out.operator.ask("Writes", api[2].Empty())))
     out.mkdir("second")
-    assert out.call(False, op="POLL").format == 5
+    assert out.call(False, op="POLL").format == HELD_FORMAT
     odd.end()
     shutil.rmtree(odd.state)
     odd.program = group.masters[1].program
@@ -183,7 +183,7 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     master.end(signal.SIGKILL)
     before = digests_of(master.state)
     restart(master, "--hold-format")
-    assert master.process.wait(60) == 1 and master.said("upgrade to 0.5.0 first")
+    assert master.process.wait(60) == 1 and master.said("upgrade to 0.6.0 first")
     assert digests_of(master.state) == before
     restart(master, program=released)
     out.mkdir("held")
@@ -215,14 +215,14 @@ def test_faults_the_state_of_the_release_migrates_despite_kills(old_group, relea
     assert_whole(out, files)
 
 
-@pytest.mark.parametrize(("released", "count"), [("34d505b1", 3)], indirect=["released"])
+@pytest.mark.parametrize(("released", "count"), [("30e76112", 3)], indirect=["released"])
 def test_faults_masters_of_both_versions_work_together(old_group, api, count):  # noqa: F811
-    announce_node(old_group, api, NODE_OF_0_5)
+    announce_node(old_group, api, NODE_OF_0_6)
     out = Namespace(old_group, api, "out")
     for master in old_group.masters.values():
-        assert out.call(False, op="POLL").format == 5
+        assert out.call(False, op="POLL").format == HELD_FORMAT
         restart(master)
-        announce_node(old_group, api, NODE_OF_0_5)
+        announce_node(old_group, api, NODE_OF_0_6)
         out.mkdir(str(master.number))
         wait_until_equal(old_group)
     wait_for("the raise", lambda: announce_node(old_group, api) or out.call(False, op="POLL").format == NEWEST_FORMAT)
@@ -240,11 +240,11 @@ def test_faults_an_old_group_is_raised_by_a_majority_and_serves_nothing_before(o
         restart(second, program=released)
         if wait_for("a leader", lambda: replica(first)["leader"]) == first.number:
             break
-    with pytest.raises(grpc.RpcError, match="cannot be raised to 5 yet: most masters"):
+    with pytest.raises(grpc.RpcError, match="cannot be raised to 6 yet: most masters"):
         out.node.at = 0
         out.has("old", timeout=0)
     restart(second)
-    assert out.has("old") and out.call(False, op="POLL").format == 5
+    assert out.has("old") and out.call(False, op="POLL").format == HELD_FORMAT
     restart(lost)
     wait_until_equal(old_group)
 
@@ -274,7 +274,7 @@ def test_a_large_group_of_format_1_is_raised_on_three_masters(old_group, api, co
         restart(master)
     poll = out.call(False, op="POLL", timeout=900)
     print(f"{files} files were served after {time.monotonic() - began:.1f} s")
-    assert (poll.format, poll.totals.files, poll.totals.changes) == (5, files, files)
+    assert (poll.format, poll.totals.files, poll.totals.changes) == (HELD_FORMAT, files, files)
     out.mkdir("after", timeout=900)
     wait_until_equal(old_group)
     for master in masters:

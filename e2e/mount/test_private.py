@@ -10,8 +10,8 @@ from writable import writable
 CALLER, OTHER = 1001, 1002
 
 
-def can(uid, *command):
-    return subprocess.run(command, user=uid, group=uid, extra_groups=[], cwd="/", capture_output=True, check=False).returncode == 0
+def can(uid, *command, groups=()):
+    return subprocess.run(command, user=uid, group=uid, extra_groups=groups, cwd="/", capture_output=True, check=False).returncode == 0
 
 
 @pytest.fixture
@@ -40,17 +40,23 @@ def test_only_the_caller_and_root_may_use_a_mount(private, origin, monkeypatch, 
         assert subprocess.run(["setpriv", f"--reuid={OTHER}", "cat", "file"], cwd=file.parent, capture_output=True, check=False).returncode
 
 
-@pytest.mark.parametrize(("words", "is_open"), [
-    (["--allow-other"], True), (["--set", "access.mode=0444"], True), (["--write", "WriteBack", "--set", "access="], True),
-    (["--write", "WriteBack"], False), (["--set", "access.readPosixMetadata=true"], False), (["--set", "access="], False),
-    (["--write", "WriteBack", "--set", "access.mode="], False)])
-def test_an_option_or_an_access_that_the_user_wrote_opens_it(private, origin, words, is_open):
+@pytest.mark.parametrize(("words", "readers", "writers"), [
+    (["--allow-other"], "all users", None), (["--write", "WriteBack", "--allow-other"], "all users", "root"),
+    (["--write", "WriteBack", "--allow-other=write"], "all users", "all users"), (["--write", "WriteBack"], "root", "root"),
+    (["--write", "WriteBack", "--set", "access="], "root", "root"), (["--set", "access.mode=0444"], "root", None),
+    (["--write", "WriteBack", "--set", f"access.uid={CALLER}"], f"root, user {CALLER}", f"root, user {CALLER}")])
+def test_only_the_option_opens_it_to_all(private, origin, words, readers, writers):
     done = private.daemon("s3://bucket", "--endpoint-url", origin.endpoint, "--no-sign-request", *words)
     assert done.returncode == 0, done.stderr
-    assert can(OTHER, "cat", private.mount / "dir/file") == is_open
+    said = f"readable by {readers}" + (f"; writable by {writers}\n" if writers else "\n")
+    assert said in done.stdout and said in private.cli("status", check=0).stdout
+    for uid in CALLER, OTHER:
+        assert can(uid, "cat", private.mount / "dir/file") == (readers == "all users" or str(uid) in readers)
+        assert can(uid, "touch", private.mount / f"new-{uid}") == (writers == "all users" or str(uid) in (writers or ""))
 
 
 def test_each_dataset_of_a_file_has_its_own_access(private, origin):
     private.start(s3_dataset(origin.endpoint) + "---\n" + s3_dataset(origin.endpoint, name="shared", extra="  access: {gid: 100}\n"))
-    readable = {name: can(OTHER, "cat", private.mount / name / "dir/file") for name in os.listdir(private.mount)}
-    assert readable == {"data": False, "shared": True}
+    for groups in [], [100]:
+        readable = {name: can(OTHER, "cat", private.mount / name / "dir/file", groups=groups) for name in os.listdir(private.mount)}
+        assert readable == {"data": False, "shared": bool(groups)}

@@ -107,7 +107,7 @@ def test_a_conflict_with_an_own_request_is_no_refusal(amazon, instance, response
     front, s3 = amazon
     left, pending = list(responses), []
     front.refuses = lambda r: r.key == "f" and r.command == "PUT" and (
-        r.error(*left.pop(0)) if left else pending.append(instance.cli("pending", "data").stdout))
+        r.error(*left.pop(0)) if left else pending.append(instance.cli("pending", "data", "-o", "json").stdout))
     (instance.start(on_amazon(front, write=BACK)).mount / "f").write_bytes(b"data")
     wait_for("the upload", lambda: stored(s3) == {"f": b"data"}, 60)
     assert responses[-1][1] in pending[0] and "refus" not in pending[0], pending

@@ -18,12 +18,13 @@ GIVE_UP_SOON = "      timeout: 2s\n"
 SCRATCH = "apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: data}\nspec:\n"
 
 
-def writable(origin, mode="WriteBack", replicas=1, extra="", source="", cache="true"):
+def writable(origin, mode="WriteBack", replicas=1, extra="", source="", cache="true", atomic_files=None):
     (origin.root / "bucket").mkdir(exist_ok=True)
     if mode == "Cache":
         return f"{SCRATCH}  write: {{mode: Cache}}\n{extra}"
     more = "" if mode == "WriteThrough" or not replicas else f", replicas: {replicas}"
     more += "" if mode == "Scratch" else f", cache: {cache}"
+    more += f', atomicFiles: ["{atomic_files}"]' if atomic_files else ""
     return (SCRATCH if mode == "Scratch" else s3_dataset(origin.endpoint, source=source)) + f"  write: {{mode: {mode}{more}}}\n{extra}"
 
 
@@ -34,6 +35,11 @@ def files_of(root):
     paths = (pathlib.Path(directory, name) for directory, _, names in os.walk(root, onerror=fail) for name in names
              if not name.startswith(".larder-upload-check-"))
     return {str(path.relative_to(root)): path.read_bytes() for path in paths if not path.is_symlink()}
+
+
+def kept_objects(directory: pathlib.Path, name: str) -> list[pathlib.Path]:
+    """What a killed writer has left of the file `name`, in a directory of the bucket."""
+    return list(directory.glob(f".larder-kept-*-{name}-*"))
 
 
 def differences(a, b):

@@ -215,14 +215,6 @@ def test_no_edit_makes_scratch_files_evictable(instance):
     assert (instance.start(cache(mode="Scratch")).mount / "kept").read_bytes() == b"data"
 
 
-def test_masters_that_hold_their_format_refuse_it(instance):
-    assert "remove --hold-format" in instance.try_up(cache(), ["--hold-format"], timeout=20).stderr
-    instance.start(cache("kept", mode="Scratch"), ["--hold-format"])
-    instance.edit(cache("kept", mode="Scratch") + cache())
-    wait_for("the refusal", lambda: "write.mode: Cache needs a newer metadata format" in instance.output())
-    assert [one["name"] for one in instance.json("status")["datasets"]] == ["kept"]
-
-
 def test_a_drain_does_not_wait_and_a_power_cut_or_a_lost_node_is_a_miss(cluster):
     c = cluster(nodes=2, disks=True)
     reader, holder = c.nodes

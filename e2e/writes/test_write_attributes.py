@@ -247,7 +247,7 @@ def test_the_rename_of_a_directory_waits_for_its_expired_rights(instance, origin
 
 
 def test_a_conflict_copy_and_a_killed_rewrite_keep_a_private_mode(instance, origin):
-    document = writable(origin)
+    document = writable(origin, atomic_files="killed")
     root = instance.start(document).mount
     for name in "contested", "killed":
         (root / name).write_bytes(b"old")

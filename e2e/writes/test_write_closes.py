@@ -5,6 +5,7 @@ import fcntl
 import mmap
 import os
 import pathlib
+import shutil
 import signal
 import subprocess
 import sys
@@ -13,7 +14,7 @@ import pytest
 
 from harness import LINUX_5_15, WITHOUT, Instance, Origin, own_folder, wait_for
 from syscalls import RWF_DSYNC, RWF_SYNC, pwrite
-from writable import MIB, writable
+from writable import MIB, kept_objects, writable
 
 GOOD = b"the last good checkpoint"
 
@@ -123,10 +124,10 @@ def test_readers_and_mappings_see_each_write_and_undo_none(host):
     assert (host.bucket / path.name).read_bytes()[:200] == b"\0\1\1" + bytes(97) + bytes(range(100))
 
 
-# docs/semantics.md#a-killed-writer-leaves-the-old-content
+# docs/semantics.md#a-killed-writer-leaves-what-it-wrote
 @pytest.mark.parametrize("options", [[], [LINUX_5_15]], ids=["new", "5.15"])
 def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
-    root = instance.start(writable(origin, "WriteThrough"), options).mount
+    root = instance.start(writable(origin, "WriteThrough", atomic_files="**"), options).mount
     kill = "os.kill(os.getpid(), 9)"
     for n, (program, stored) in enumerate([
         (f"f = open(p, 'wb', 0); f.write(b'half'); {kill}", GOOD),
@@ -145,10 +146,10 @@ def test_a_killed_rewrite_keeps_the_stored_object(instance, origin, options):
         assert (root / str(n)).read_bytes() == stored, program
 
 
-# docs/semantics.md#a-killed-writer-leaves-the-old-content
+# docs/semantics.md#a-killed-writer-leaves-what-it-wrote
 @pytest.mark.parametrize("options", [[], [LINUX_5_15]], ids=["new", "5.15"])
 def test_the_parent_that_opened_a_file_decides_after_its_child_was_killed(instance, origin, options):
-    root = instance.start(writable(origin, "WriteThrough"), options).mount
+    root = instance.start(writable(origin, "WriteThrough", atomic_files="**"), options).mount
     prelude = """import os, subprocess, sys
 f = open(sys.argv[1], sys.argv[2], 0)
 program = 'import os; os.write(1, b"child"); os.write(2, b"."); input()'
@@ -172,7 +173,7 @@ def end_child(): child.terminate(); child.wait()
             (root / name).write_bytes(GOOD)
             assert subprocess.run([sys.executable, "-Sc", prelude + program, name, mode], cwd=root, check=False).returncode == code
             if stored == GOOD:
-                wait_for(f"the fragment of: {program}", lambda name=name: list(root.glob(f".{name}.conflict-*")))
+                wait_for(f"the fragment of: {program}", lambda name=name: kept_objects(origin.root / "bucket", name))
             assert (root / name).read_bytes() == (origin.root / "bucket" / name).read_bytes() == stored, program
 
 
@@ -181,7 +182,7 @@ def end_child(): child.terminate(); child.wait()
     pytest.param("wb", b"", 33, id="late", marks=pytest.mark.slow)])  # after 30 s, any signal ends the wait
 def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, origin, mode, kept, blocked_seconds):
     origin.put("f", GOOD)
-    root, bucket = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n")).mount, origin.root / "bucket"
+    root, bucket = instance.start(writable(origin, extra="  cache: {quota: 16Mi}\n", atomic_files="**")).mount, origin.root / "bucket"
     origin.fault(match="PUT ", status=503)
     (root / "filler").write_bytes(bytes(12 * MIB))
     program = f"f = open('f', '{mode}', 0); f.write(b'half'); print(flush=True)\nwhile True: f.write(bytes(8192))"
@@ -195,28 +196,30 @@ def test_a_writer_that_is_killed_in_a_blocked_write_loses_nothing(instance, orig
             writer.kill()
     origin.heal()
     wait_for("the written data in the bucket", lambda: kept + b"half" in [
-        path.read_bytes().rstrip(b"\0") for path in (bucket / "f", *bucket.glob(".f.conflict-*"))])
+        path.read_bytes().rstrip(b"\0") for path in (bucket / "f", *kept_objects(bucket, "f"))])
     assert (bucket / "f").read_bytes().startswith(b"half" if mode == "r+b" else GOOD)
 
 
 @pytest.mark.parametrize("empty", ["f = open('f', 'wb', 0)", "f = open('f', 'r+b', 0); f.truncate(0)"], ids=["open", "ftruncate"])
 def test_a_killed_rewrite_keeps_a_version_that_is_not_uploaded_yet(instance, origin, empty):
-    root = instance.start(writable(origin)).mount
+    root = instance.start(writable(origin, atomic_files="**")).mount
     origin.fault(match="PUT ", status=503)
     (root / "f").write_bytes(GOOD)
     program = f"import os; {empty}; f.write(b'half'); os.kill(os.getpid(), 9)"
     assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -9
     assert (root / "f").read_bytes() == GOOD
     origin.heal()
-    assert "its writer was killed" in instance.cli("flush", "data", check=1).stderr
+    for what in "data", "data", "data:/f":
+        assert "its writer was killed" in instance.cli("flush", what, check=1).stderr
+    instance.cli("pending", "data:/f", "--discard", check=0)
     instance.cli("flush", "data", check=0)
     assert (origin.root / "bucket/f").read_bytes() == GOOD
-    assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
+    assert [path.read_bytes() for path in kept_objects(origin.root / "bucket", "f")] == [b"half"]
 
 
 @pytest.mark.parametrize("mode, more", [("ab", b""), ("r+b", b""), ("r+b", b"T")], ids=["appender", "idle", "editor"])
 def test_a_second_writer_costs_a_killed_rewrite_no_closed_version(instance, origin, mode, more):
-    root = instance.start(writable(origin)).mount
+    root = instance.start(writable(origin, atomic_files="**")).mount
     origin.fault(match="PUT ", status=503)
     (root / "f").write_bytes(GOOD)
     program = f"import os; f = open('f', '{mode}', 0); f.write({more}); print(flush=True); input()"
@@ -231,26 +234,42 @@ def test_a_second_writer_costs_a_killed_rewrite_no_closed_version(instance, orig
 
 
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
-def test_killed_writers_keep_their_lines_and_the_last_closed_version(instance, origin, mode):
-    origin.put("r.jsonl", GOOD)
-    root, bucket = instance.start(writable(origin, mode)).mount, origin.root / "bucket"
-    for run in b"1", b"2":
-        program = f"import os; f = open('r.jsonl', 'wb', 0); f.write({run}); os.kill(os.getpid(), 15)"
+def test_a_killed_writer_leaves_what_it_wrote_and_the_closed_version_is_out_of_sight(instance, origin, mode):
+    origin.put("d/r.json", GOOD)
+    origin.put("d/MODEL.PT", GOOD)
+    root, bucket = instance.start(writable(origin, mode)).mount / "d", origin.root / "bucket/d"
+
+    def kill(name, text):
+        program = f"import os; f = open('{name}', 'wb', 0); f.write({text}); os.kill(os.getpid(), 15)"
         assert subprocess.run([sys.executable, "-Sc", program], cwd=root).returncode == -15
+    for run in b"1", b"", b"3", b"4":
+        kill("r.json", run)
         instance.cli("flush", "data", check=0)
-        assert (root / "r.jsonl").read_bytes() == (bucket / "r.jsonl").read_bytes() == run
-    (copy,) = root.glob(".r.jsonl.conflict-*")
-    assert (bucket / copy.name).read_bytes() == GOOD and "replaced" in instance.cli("pending", check=0).stdout
-    instance.cli("pending", f"data:/{copy.name}", "--save", instance.folder / "saved", check=0)
-    copy.rename(root / "r.jsonl")
+        assert (root / "r.json").read_bytes() == (bucket / "r.json").read_bytes() == run
+    (root / "r.json").rename(root / "s.json")
     instance.cli("flush", "data", check=0)
-    assert (bucket / "r.jsonl").read_bytes() == (instance.folder / "saved").read_bytes() == GOOD
+    (copy,) = bucket.glob(".larder-*")
+    assert copy.read_bytes() == GOOD and sorted(os.listdir(root)) == ["MODEL.PT", "s.json"]
+    assert "written as /d/s.json" in instance.cli("pending", check=0).stdout and "kept" in instance.cli("leftovers", "data").stdout
+    instance.cli("pending", f"data:/d/{copy.name}", "--save", instance.folder / "saved", check=0)
+    instance.cli("pending", "data:/d/s.json", "--restore", check=0)
+    assert (root / "s.json").read_bytes() == (instance.folder / "saved").read_bytes() == GOOD
+
+    kill("MODEL.PT", b"half")
+    assert (root / "MODEL.PT").read_bytes() == GOOD
+    instance.cli("flush", "data", check=1)
+    assert "MODEL.PT: its writer was killed" in instance.cli("flush", "data", check=0).stderr
+    instance.cli("flush", "data:/d", check=1)
+    kill("s.json", b"5")
+    shutil.rmtree(root)
+    instance.cli("flush", "data", check=0)
+    assert not list(bucket.glob("*"))
 
 
 @pytest.mark.parametrize("is_stored", [True, False], ids=["stored", "pending"])
 def test_a_killed_rewrite_keeps_a_hard_link_that_is_not_uploaded_yet(instance, origin, is_stored):
     origin.put("f", GOOD if is_stored else b"older")
-    root = instance.start(writable(origin)).mount
+    root = instance.start(writable(origin, atomic_files="**")).mount
     origin.fault(match="PUT ", status=503)
     if not is_stored:
         (root / "f").write_bytes(GOOD)
@@ -262,7 +281,7 @@ def test_a_killed_rewrite_keeps_a_hard_link_that_is_not_uploaded_yet(instance, o
     origin.heal()
     instance.cli("flush", "data", check=1)
     assert (origin.root / "bucket/f").read_bytes() == (origin.root / "bucket/link").read_bytes() == GOOD
-    assert [path.read_bytes() for path in root.glob(".f.conflict-*")] == [b"half"]
+    assert [path.read_bytes() for path in kept_objects(origin.root / "bucket", "f")] == [b"half"]
 
 
 def test_a_killed_writer_publishes_no_commit_file(instance, origin):
@@ -270,7 +289,7 @@ def test_a_killed_writer_publishes_no_commit_file(instance, origin):
     for name, mode in ("latest", "ab"), (".metadata", "xb"), ("_SUCCESS", "wb"):
         program = f"import os; f = open('{name}', '{mode}', 0); f.write(b'half'); os.kill(os.getpid(), 9)"
         assert subprocess.run([sys.executable, "-Sc", program], cwd=root, check=False).returncode == -9
-        wait_for("the conflict copy", lambda name=name: list((origin.root / "bucket").glob(f".*{name.lstrip('.')}.conflict-*")))
+        wait_for("the fragment", lambda name=name: kept_objects(origin.root / "bucket", name))
         assert not (origin.root / "bucket" / name).exists() and not (root / name).exists()
 
 

@@ -43,7 +43,7 @@ def test_an_unread_winner_is_copied_before_it_goes(instance, origin, mode, end):
     instance.cli("flush", "data", check=0)
     stored = files_of(origin.root / "bucket")
     (kept,) = (key for key, data in stored.items() if data == THEIRS)
-    assert ".conflict-" in kept and stored == files_of(root) and "replaced" in instance.cli("pending", check=0).stdout
+    assert ".conflict-" in kept and stored == files_of(root) and "\nkept " in instance.cli("pending", check=0).stdout
 
 
 def test_many_winners_are_remembered_across_a_restart_of_the_worker(instance, origin):

@@ -6,7 +6,7 @@ import sys
 import pytest
 
 from harness import wait_for
-from writable import flush, writable
+from writable import kept_objects, writable
 
 GOOD = b"the last good checkpoint"
 KILL = "os.kill(os.getpid(), 9)"
@@ -21,11 +21,10 @@ def python(root, program):
 @pytest.mark.parametrize("mode", ["WriteThrough", "WriteBack"])
 def test_a_killed_writer_of_arrays_leaves_the_stored_object(instance, origin, mode):
     origin.put("model", GOOD)
-    root = instance.start(writable(origin, mode)).mount
+    root = instance.start(writable(origin, mode, atomic_files="model")).mount
     assert python(root, ARRAYS + KILL) == -9
-    (fragment,) = wait_for("the fragment", lambda: list(root.glob(".model.conflict-*")))
+    (fragment,) = wait_for("the fragment", lambda: kept_objects(origin.root / "bucket", "model"))
     instance.cli("flush", "data", check=1)
-    flush(instance)
     assert (root / "model").read_bytes() == (origin.root / "bucket/model").read_bytes() == GOOD
     assert fragment.read_bytes() == CONTENT
 

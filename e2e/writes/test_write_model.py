@@ -140,8 +140,12 @@ class Actor:
                 job.kill()
                 job.wait()
         assert job.returncode == (-signal.SIGKILL if kills else 0)
-        for fragment in wait_for("the fragment", lambda: list(root.glob(".model.pt.conflict-*")), 120) if is_undone else ():
-            fragment.unlink()
+        if is_undone:
+            def fragments():
+                lines = self.c.nodes[0].cli("pending", "-o", "json").stdout.splitlines()
+                return [os.path.basename(item["path"]) for item in map(json.loads, lines) if item.get("state") == "fragment"]
+            for name in wait_for("the fragment", fragments, 120):
+                (root / name).unlink()
             before = (self.oracle / path).read_bytes()
             assert (root / path).read_bytes() == before
             (root / path).write_bytes(before)  # or a flush would report the undo

@@ -21,7 +21,7 @@ def test_writes_locks_and_kills(folder):
     shutil.copytree(library, root / library[1:], symlinks=True, ignore=shutil.ignore_patterns("config-*", "test"))
     install(here / "old_kernel_init.sh", root / "init")
     install(here / "old_kernel_guest.py", root / "old_kernel_guest.py")
-    (root / "dataset.yaml").write_text(s3_dataset("http://127.0.0.1:9000", extra="  write: {mode: WriteThrough}\n"))
+    (root / "dataset.yaml").write_text(s3_dataset("http://127.0.0.1:9000", extra="  write: {mode: WriteThrough, atomicFiles: ['**']}\n"))
 
     # With -icount the guest's clock follows its instructions, so a slow host does not trip Larder's timeouts.
     console = boot(folder, root, kernel, "-icount", "0", "-m", "1536", timeout=1800)

@@ -204,10 +204,10 @@ def test_sqlite_readers_follow_a_writer(roots):
 
 
 SAVES = {
-    "gguf": """w = gguf.GGUFWriter('model', 'llama')
+    "gguf": """w = gguf.GGUFWriter('model.npy', 'llama')
 for n in range(40): w.add_tensor(f't{n}', numpy.full((64, 512), n, 'f4'))
 w.write_header_to_file(); w.write_kv_data_to_file(); w.write_tensors_to_file(); end(); w.close()""",
-    "numpy": "with open('model', 'wb') as f:\n    for n in range(40): numpy.save(f, numpy.full(1 << 15, n))\n    end()",
+    "numpy": "with open('model.npy', 'wb') as f:\n    for n in range(40): numpy.save(f, numpy.full(1 << 15, n))\n    end()",
 }
 
 
@@ -218,16 +218,15 @@ def test_a_model_that_is_saved_onto_a_stored_name_makes_one_version(cluster, roo
         return [item["Size"] for item in cluster.s3.list_object_versions(Bucket="bucket", Prefix=f"{roots[0].name}/model")["Versions"]]
     cluster.s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
     try:
-        (roots[0] / "model").write_bytes(b"old")
+        (roots[0] / "model.npy").write_bytes(b"old")
         assert versions() == [3]
         with pytest.raises(subprocess.CalledProcessError, match="SIGKILL"):
             python(roots[1], "import gguf, numpy, os\ndef end(): os.kill(os.getpid(), 9)\n" + SAVES[library])
-        (fragment,) = wait_for("the fragment", lambda: list(roots[1].glob(".model.conflict-*")))
-        fragment.unlink()
-        cluster.nodes[0].cli("pending", f"data:/{roots[0].name}/model", "--discard", check=0)  # the notice of the kill
-        assert versions() == [3] and (roots[2] / "model").read_bytes() == b"old"
+        wait_for("the fragment", lambda: ".larder-kept-" in cluster.nodes[0].cli("pending", check=0).stdout)
+        cluster.nodes[0].cli("pending", f"data:/{roots[0].name}/model.npy", "--discard", check=0)  # the notice of the kill
+        assert versions() == [3] and (roots[2] / "model.npy").read_bytes() == b"old"
         python(roots[1], "import gguf, numpy\ndef end(): pass\n" + SAVES[library])
-        assert versions() == [(roots[2] / "model").stat().st_size, 3]
+        assert versions() == [(roots[2] / "model.npy").stat().st_size, 3]
     finally:
         cluster.s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Suspended"})
 

@@ -123,8 +123,8 @@ def test_a_container_ends_while_a_child_of_it_waits_for_the_store_in_its_exit(in
     child = "import os; os.write(os.open('log', os.O_WRONLY | os.O_CREAT), b'line'); os._exit(0)"
     with subprocess.Popen(["unshare", "--pid", "--fork", "sh", "-c", '"$0" -IS -c "$1"; true', sys.executable, child], cwd=root) as pod:
         try:
-            wait_for("the upload to begin", lambda: [item for item in instance.cli("pending").stdout.splitlines()
-                                                     if item.startswith(("running", "failed", "retrying"))])
+            wait_for("the upload to begin", lambda: any(f'"{state}"' in instance.cli("pending", "-o", "json").stdout
+                                                        for state in ("running", "failed", "retrying")))
             with open(f"/proc/{pod.pid}/task/{pod.pid}/children") as children:
                 os.kill(int(children.read()), 9)
             pod.wait(30)

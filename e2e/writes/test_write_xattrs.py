@@ -119,7 +119,7 @@ def test_a_mode_that_the_object_has_no_room_for_fails_one_flush(instance, origin
         (root / name).chmod(0o600)
     for name in "fg":
         assert f"{name}: the store has no room for its mode" in instance.cli("flush", f"data:/{name}", check=1).stderr
-    assert "unstored" in instance.cli("pending", check=0).stdout
+    assert "\nlost " in instance.cli("pending", check=0).stdout
     flush(instance)
 
 
@@ -140,7 +140,7 @@ def test_tags_that_are_set_during_an_upload_are_stored_by_a_flush(instance):
         s3 = serve(instance, document(source(store, ""), write={"mode": "WriteBack", "bandwidth": "1Mi"}))
         tags = [{"Key": "team", "Value": "a"}]
         s3.put_object(Bucket="data", Key="new", Body=bytes(4 * MIB))
-        wait_for("the upload", lambda: "running" in instance.cli("pending", check=0).stdout)
+        wait_for("the upload", lambda: '"running"' in instance.cli("pending", "-o", "json", check=0).stdout)
         s3.put_object_tagging(Bucket="data", Key="new", Tagging={"TagSet": tags})
         assert "new" in instance.cli("pending", check=0).stdout
         flush(instance)

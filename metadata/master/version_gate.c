@@ -37,7 +37,7 @@ int version_gate_dataset(const struct ask *a, struct err *err)
 			larder__v1__node_info__unpack(NULL, m.member.info.len, m.member.info.p);
 		if (!info)
 			return -ENOMEM;
-		if (node_info_protocol(info) < PROTOCOL_CURRENT)
+		if (info->protocol < PROTOCOL_CURRENT)
 			r = refuse_field(spec, info, m.name, err);
 		larder__v1__node_info__free_unpacked(info, NULL);
 	}
@@ -51,14 +51,14 @@ int version_gate_node(const struct ask *a, struct err *err)
 	const char *name = rpc_peer(a->call)->name;
 	CLEANUP(state_view_free) struct state_view *v = NULL;
 	struct record d = {.kind = RECORD_DATASET};
-	uint32_t protocol = node_info_protocol(info);
+	uint32_t protocol = info->protocol;
 
 	if (!is_leader(a->service) || protocol >= PROTOCOL_CURRENT)
 		return 0;
 	if (protocol < PROTOCOL_PREVIOUS)
 		return err_set(
 			err, -ERR_UNSUPPORTED,
-			"node %s (version %.40s) is older than 0.5.0, and cannot join these masters; stop "
+			"node %s (version %.40s) is older than 0.6.0, and cannot join these masters; stop "
 			"it and its mounts, and start the masters' release there",
 			name, info->version);
 	if (protocol < protocol_for_format(shards_newest_format(a->service->c.shards)))
@@ -84,23 +84,9 @@ int version_gate_head(const struct ask *a, struct err *err)
 {
 	const Larder__V1__MoveHeadRequest *q = a->request;
 	CLEANUP(state_view_free) struct state_view *v = NULL;
-	struct record m = {.kind = RECORD_MEMBER};
 
 	if (!is_leader(a->service) || !q->automatic)
 		return 0;
 	int r = state_view_new(node_state(a->service->c.node), &v);
-	if (r || state_view_status(v).format >= AUTOMATIC_FORMAT)
-		return r;
-	/* The format ends the way back, so it waits for the last node. */
-	for (bool first = true; query_next(v, RECORD_ALL, first, &m); first = false) {
-		Larder__V1__NodeInfo *info =
-			larder__v1__node_info__unpack(NULL, m.member.info.len, m.member.info.p);
-		bool is_old = m.member.live && (!info || node_info_protocol(info) < PROTOCOL_CURRENT);
-
-		larder__v1__node_info__free_unpacked(info, NULL);
-		if (is_old)
-			return err_set(err, -ERR_UNSUPPORTED,
-				       "an automatic version needs all nodes to be upgraded");
-	}
-	return require_format(a->service, v, AUTOMATIC_FORMAT, "automatic version", err);
+	return r ? r : require_format(a->service, v, AUTOMATIC_FORMAT, "automatic version", err);
 }

@@ -93,12 +93,6 @@ int writable_admit_put(const struct ask *a, struct err *err)
 
 	if (r || !q->dataset->write)
 		return r;
-	bool is_cache = q->dataset->write->mode == LARDER__V1__WRITE_POLICY__MODE__CACHE;
-	if (is_cache && a->service->c.hold_format)
-		return err_set(
-			err, -ERR_UNSUPPORTED,
-			"write.mode: Cache needs a newer metadata format than the masters hold for a rollback; "
-			"remove --hold-format (master.holdFormat in the chart)");
 	r = view_as_leader(a->service, &v, err);
 	if (r)
 		return r;
@@ -120,6 +114,8 @@ int writable_admit_put(const struct ask *a, struct err *err)
 		return err_set(err, -EEXIST,
 			       "%s has never held a file, and is being moved to its new bucket or prefix",
 			       name);
+	bool is_cache = q->dataset->write->mode == LARDER__V1__WRITE_POLICY__MODE__CACHE;
+
 	if (is_cache != (record.writable.location == WRITE_LOCATION_CACHE))
 		return err_set(
 			err, -ERR_CONFLICT,

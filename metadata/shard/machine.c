@@ -125,6 +125,8 @@ static int seal_unused(struct shard_state *s, uint64_t id)
 	int r = ns_format_has(s->format, NS_UNUSED_SEALS) ? namespace_is_unused(kv_now(s->kv), id)
 							  : -ERR_UNSUPPORTED;
 
+	if (!r && ns_format_has(s->format, NS_EMPTY_SEALS))
+		r = namespace_is_empty(kv_now(s->kv), id);
 	return r > 0 ? seal(s, id) : r;
 }
 

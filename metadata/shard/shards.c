@@ -217,7 +217,7 @@ static uint32_t format_of(const struct shard *g)
 static uint32_t protocol_of(struct slice packed_info)
 {
 	Larder__V1__NodeInfo *info = larder__v1__node_info__unpack(NULL, packed_info.len, packed_info.p);
-	uint32_t protocol = info ? node_info_protocol(info) : 0;
+	uint32_t protocol = info ? info->protocol : 0;
 
 	larder__v1__node_info__free_unpacked(info, NULL);
 	return protocol;
@@ -251,7 +251,7 @@ static const char *obstacle_to_served_format(const struct shard *g)
 		return "most masters are not running and upgraded";
 	check_live_nodes(g->all);
 	return g->all->live_nodes.oldest_protocol < PROTOCOL_PREVIOUS
-		       ? "a node older than 0.5.0 is still running"
+		       ? "a node older than 0.6.0 is still running"
 		       : "";
 }
 
@@ -332,7 +332,7 @@ int shards_check_held_format(int dir_fd, struct err *err)
 			return err_set(
 				err, -ERR_UNSUPPORTED,
 				"data group %u has format %u, and --hold-format can hold only format %u. To keep a way "
-				"back, upgrade to 0.5.0 first. Otherwise back up the masters, stop all daemons, and "
+				"back, upgrade to 0.6.0 first. Otherwise back up the masters, stop all daemons, and "
 				"start without --hold-format",
 				number, format, NAMESPACE_FORMAT_SERVED);
 	}

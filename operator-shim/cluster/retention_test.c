@@ -42,7 +42,7 @@ static void register_node(void)
 	Larder__V1__NodeInfo info = LARDER__V1__NODE_INFO__INIT;
 	CLEANUP(message_free) ProtobufCMessage *reply = NULL;
 
-	node_info_set_protocol(&info);
+	info.protocol = PROTOCOL_CURRENT;
 	q.info = &info;
 	q.instance = q.capacity_bytes = 1;
 	assert_int_equal(masters_ask(node.masters, "RegisterNode", &q.base,

@@ -49,6 +49,7 @@ struct session_config {
 struct session_stats {
 	char dataset[320];
 	char target[4096];
+	char readers[48], writers[48]; /* as in the message Mount */
 	uint8_t session[MOUNTER_SESSION_BYTES];
 	uint64_t version;
 	bool passthrough;

@@ -76,8 +76,9 @@ enum shm_features {
 	SHM_WITHOUT_TMPFILE = 1 << 19,
 	SHM_WITHOUT_IDMAP = 1 << 20,
 	SHM_WITHOUT_MASK = 0xff << 16,
-	SHM_ROOT_ONLY = 1 << 24, /* mounted without allow_other, so the kernel admits nobody else */
-	SHM_PRIVATE = 1 << 25,   /* the worker admits only root and private_uid (private.h) */
+	SHM_ROOT_ONLY = 1 << 24,     /* mounted without allow_other, so the kernel admits nobody else */
+	SHM_PRIVATE = 1 << 25,       /* the worker admits only root and private_uid (private.h) */
+	SHM_PRIVATE_GROUP = 1 << 26, /* with that: and the members of access.gid */
 };
 
 /* A request on its way. */

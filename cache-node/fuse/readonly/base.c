@@ -91,7 +91,7 @@ void session_attributes(const struct session *s, uint32_t version, const struct 
 		.st_mtim = {.tv_sec = mtime_ns / 1000000000, .tv_nsec = mtime_ns % 1000000000},
 	};
 	if (ino == FUSE_ROOT_ID)
-		private_show_root(s->shm.h, &st->st_mode, &st->st_uid);
+		private_show_root(s->shm.h, &st->st_mode, &st->st_uid, &st->st_gid);
 	if (st->st_mtim.tv_nsec < 0) { /* before 1970 */
 		st->st_mtim.tv_sec--;
 		st->st_mtim.tv_nsec += 1000000000;

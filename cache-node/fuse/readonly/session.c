@@ -13,6 +13,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/base/private.h"
 #include "cache-node/fuse/base/time_slice.h"
 #include "cache-node/fuse/readonly/internal.h"
 #include "cache-node/fuse/readonly/profile.h"
@@ -115,7 +116,7 @@ static void replay_init(struct session *s)
 		struct fuse_init_in init;
 	} msg = {.header = {.len = sizeof msg, .opcode = FUSE_INIT, .unique = REPLAY_UNIQUE},
 		 .init = s->shm.h->offered};
-	doctor_note_kernel(s->shm.h->offered.flags2);
+	doctor_note_kernel(s->shm.h->offered.flags2, s->shm.h->features & SHM_PRIVATE);
 	struct fuse_buf buf = {.size = sizeof msg, .mem = &msg};
 
 	fuse_session_process_buf(s->fuse, &buf);
@@ -347,6 +348,7 @@ void session_stats_get(struct session *s, struct session_stats *ret)
 		.errors = atomic_load(&s->errors),
 		.stored_bytes = store_given_bytes(s),
 	};
+	private_describe(s->shm.h, S_IROTH, ret->readers, sizeof ret->readers);
 	(void)pthread_rwlock_rdlock(&s->tree);
 	if (current < SHM_VERSIONS_MAX) {
 		ret->version = s->shm.h->versions[current].number;

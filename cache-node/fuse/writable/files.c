@@ -24,11 +24,14 @@ static int create_new(struct rw_request *r, const char *name)
 		return -EOPNOTSUPP;
 	int result = rw_admit_writer(r);
 	if (!result)
-		result = volume_create_file(r->session->volume, &r->slot->once, place, &attributes, &reply,
-					    &file);
+		result = (name && in->flags & O_EXCL ? volume_create_exclusive : volume_create_file)(
+			r->session->volume, &r->slot->once, place, &attributes, &reply, &file);
 	if (result)
 		return result;
 	r->creates_commit_file = volume_file_note_create(file, reply->path, in->flags & O_TRUNC);
+	/* Such a lock file is whole at once, so other nodes can open it. If this fails, they can after its close. */
+	if ((in->flags & O_ACCMODE) == O_RDONLY && volume_file_is_evictable(file))
+		(void)!volume_sync(file);
 	volume_file_share(file);
 	return rw_handle_open(r, rw_reply_entry(r, name, reply), file, true, in->flags);
 }

@@ -87,7 +87,7 @@ struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
 		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;
 	if (n->id == NS_ROOT)
-		private_show_root(s->shm.h, &a.mode, &a.uid);
+		private_show_root(s->shm.h, &a.mode, &a.uid, &a.gid);
 	rw_split_time(n->atime, &a.atime, &a.atimensec);
 	rw_split_time(n->mtime, &a.mtime, &a.mtimensec);
 	rw_split_time(n->ctime, &a.ctime, &a.ctimensec);

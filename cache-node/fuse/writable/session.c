@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cache-node/fuse/base/private.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/owners.h"
 #include "common/base/bytes.h"
@@ -59,7 +60,7 @@ int rw_session_new(const struct session_config *config, struct volume *volume, s
 	s->writable = s->shm.h->features & SHM_WRITABLE;
 	s->passthrough = s->shm.h->features & SHM_PASSTHROUGH &&
 			 (!s->writable || s->shm.h->features & SHM_WRITABLE_PASSTHROUGH);
-	doctor_note_kernel(s->shm.h->offered.flags2);
+	doctor_note_kernel(s->shm.h->offered.flags2, s->shm.h->features & SHM_PRIVATE);
 	s->kills_setid = s->shm.h->offered.flags & FUSE_HANDLE_KILLPRIV_V2;
 	s->mount_id = get_le64(s->shm.h->session);
 	s->kernel_cache = kernel_cache_new(volume, s->dev_fd, &s->shm.h->offered, s->shm.h->current == 0);
@@ -113,6 +114,9 @@ void rw_session_stats(struct rw_session *s, struct session_stats *ret)
 				      .reads = s->reads,
 				      .opens_cached = s->opened,
 				      .errors = s->errors};
+	private_describe(s->shm.h, S_IROTH, ret->readers, sizeof ret->readers);
+	if (s->writable)
+		private_describe(s->shm.h, S_IWOTH, ret->writers, sizeof ret->writers);
 	memcpy(ret->dataset, s->shm.h->dataset, sizeof s->shm.h->dataset);
 	memcpy(ret->target, s->shm.h->target, sizeof ret->target);
 	memcpy(ret->session, s->shm.h->session, sizeof ret->session);

@@ -91,10 +91,13 @@ struct volumes {
 	atomic_uint upload_count;        /* of all volumes */
 	atomic_bool started;             /* the mounts of a former worker have adopted their files */
 
-	pthread_mutex_t lock;      /* guards the next; held while a volume opens its directories */
+	pthread_mutex_t
+		salvage_lock; /* held during work on the log of a dataset without a volume; before the next */
+	pthread_mutex_t lock; /* guards the next; held while a volume opens its directories */
 	struct workqueue fallback; /* of the pools; started with the first volume */
 	struct list list;
-	pthread_cond_t closed; /* a volume has left the list */
+	uint64_t salvaging;    /* that dataset, or 0 */
+	pthread_cond_t closed; /* a volume has left the list, or that work has ended */
 
 	pthread_mutex_t table_lock; /* a leaf; guards the rest */
 	struct id_set woken;        /* as in the last HeartbeatReply, like the next */

@@ -135,6 +135,7 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .quiet_conflicts = t->quiet_conflicts,
 					   .markers = t->markers,
 					   .winners = t->winners,
+					   .unanswered = t->unanswered,
 					   .doubled_bytes = t->doubled_bytes,
 					   .failing = t->failing,
 					   .fences = t->fences,

@@ -359,7 +359,7 @@ static bool add_leased_entries(const struct lease_cache *c, NsReply *page, const
 	find_all(c, keys, count, found);
 	for (size_t i = 0; i < count; i++)
 		if (!found[i] || !found[i]->until_ns ||
-		    found[i]->value != get_le64(ids + i * sizeof(uint64_t)) || ns_is_invisible(entries[i]))
+		    found[i]->value != get_le64(ids + i * sizeof(uint64_t)) || ns_is_unlisted(entries[i]))
 			return false;
 	return true;
 }

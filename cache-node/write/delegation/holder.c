@@ -236,7 +236,10 @@ static NsReply *mutate(struct delegation *d, const NsRequest *q, NsLogRecord ent
 	*ret_recorded = reply != NULL;
 	if (!reply)
 		return NULL;
-	bool is_safe = needs_flush(q, reply) ? delegation_make_durable(d, entry.sequence) : is_logged(d);
+	/* Or a replica that takes over would let another node create the same name. */
+	bool is_safe = needs_flush(q, reply)                    ? delegation_make_durable(d, entry.sequence)
+		       : q->op == NS_OP(CREATE) && q->exclusive ? delegation_share(d, entry.sequence)
+								: is_logged(d);
 	if (q->op != NS_OP(ACQUIRE) && q->op != NS_OP(RELEASE))
 		watch_note_own_change(d->volume, reply);
 	return is_safe ? reply : ns_reply_free(reply);

@@ -120,6 +120,12 @@ void record_free(struct volume *v, struct record *r);
 /* Waits until the records up to @sequence are durable. False if that has failed, which ends @d. */
 bool delegation_make_durable(struct delegation *d, uint64_t sequence);
 
+/* The same, but it only waits until the replicas have them in memory. */
+bool delegation_share(struct delegation *d, uint64_t sequence);
+
+/* Makes the blob of a record that the masters did not apply an orphan. */
+[[nodiscard]] int record_keep_blob(struct volume *v, const NsBlob *blob, int64_t time_ns);
+
 /* Runs delegation.sender, and takes a reference. */
 void delegation_run_sender(struct work_item *work);
 

@@ -7,6 +7,7 @@
 
 #include "cache-node/datasets/removed_nodes.h"
 #include "cache-node/write/delegation/private.h"
+#include "cache-node/write/orphans.h"
 #include "common/base/mem.h"
 #include "common/namespace/grants.h"
 
@@ -17,10 +18,12 @@ struct logged {
 	uint64_t id;
 	enum { ROLE_REPLICA, ROLE_HOLDER, ROLE_HOLDER_BEFORE_REBOOT } role;
 	bool is_fenced; /* it takes no more records. All that a worker finds at its start are, so this needs no record */
+	atomic_bool is_unreadable; /* at the last attempt */
 	int64_t take_over_ns;
 	int64_t overdue_ns; /* by clock_boot_ns(); from then on, it may have been abandoned */
 	int64_t return_ns;  /* until then it sends its records, but leaves the delegation to the replicas */
 	uint64_t sequence;  /* of the last record that this worker has taken */
+	uint64_t applied;   /* the masters have refused no record up to this one */
 	struct log_range range;
 	struct log_pin pin;
 };
@@ -78,6 +81,7 @@ void delegations_free_logged(struct volume *v)
 struct intake {
 	struct volume *volume;
 	struct log_range range;
+	bool skips_sync;
 };
 
 /* A push is repeated after a reconnect. */
@@ -104,7 +108,8 @@ static int take_record(void *intake, const NsLogRecord *record, struct slice byt
 	struct intake *in = intake;
 	int r = record->blob ? write_log_put_blob(in->volume, record) : 0;
 
-	if (r)
+	in->skips_sync |= record->skips_sync;
+	if (r || record->skips_sync)
 		return r;
 	return record->delegation ? take_request(in, record, bytes)
 				  : write_log_append(in->volume, bytes, &in->range);
@@ -118,15 +123,17 @@ int delegations_receive(struct volume *v, struct slice batch)
 	volume_poll_soon(v, NS_PER_S);
 	for (struct slice record; !r && batch_next(&batch, &record);)
 		r = write_log_decode(record, take_record, &in);
-	return r ? r : batch.len ? -EBADMSG : write_log_sync(v, in.range);
+	return r ? r : batch.len ? -EBADMSG : in.skips_sync ? 0 : write_log_sync(v, in.range);
 }
 
 /* ---- sending what is left ---- */
 
 struct reading {
+	struct volume *volume;
 	uint64_t id, sequence; /* up to which the masters or `records` have all */
 	uint64_t acknowledged;
 	bool has_begun, is_damaged, follows_reboot;
+	bool needs_files; /* a blob that is refused must have one, to become an orphan */
 	struct list records;
 };
 
@@ -141,6 +148,9 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 	s->acknowledged = MAX(s->acknowledged, record->acknowledged);
 	if (record->sequence != s->sequence + 1 || !record->request.len)
 		return 0;
+	int restored = s->needs_files ? write_log_restore_blob(s->volume, record) : 0;
+	if (restored)
+		return restored;
 	/* Two encoded messages in a row decode as one. */
 	const NsRequest more = {NS_INIT(request), .restarted = s->follows_reboot};
 	struct record *r = record_new(record->request.len + larder__ns__request__get_packed_size(&more));
@@ -154,15 +164,79 @@ static int collect_record(void *reading, const NsLogRecord *record, UNUSED struc
 	return 0;
 }
 
+/* The records of a delegation of which nothing proves that the masters have applied them. */
+struct doubt {
+	struct volume *volume;
+	uint64_t id, after, until; /* sequence numbers */
+	int64_t before_ns;         /* only those that were answered earlier */
+	int64_t time_ns;           /* of the orphans */
+};
+
+static int is_referenced(UNUSED void *ctx, UNUSED struct blob_id id, const NsBlob *record,
+			 UNUSED const NsTotals *totals)
+{
+	return record && record->references;
+}
+
+static int keep_if_doubted(void *doubt, const NsLogRecord *record, UNUSED struct slice bytes)
+{
+	const struct doubt *s = doubt;
+
+	if (!record || record->delegation != s->id || !record->blob || record->sequence <= s->after ||
+	    record->sequence > s->until)
+		return 0;
+	NsRequest *q = larder__ns__request__unpack(NULL, record->request.len, record->request.data);
+	bool is_doubted = !q || q->stamp_ns < s->before_ns;
+
+	larder__ns__request__free_unpacked(q, NULL);
+	if (!is_doubted)
+		return 0;
+	int r = blobs_locate(s->volume, &(struct blob_id){record->blob->lease, record->blob->sequence}, 1,
+			     is_referenced, NULL);
+	if (r)
+		return MIN(r, 0);
+	r = write_log_restore_blob(s->volume, record);
+	return r ? r : record_keep_blob(s->volume, record->blob, s->time_ns);
+}
+
+/* Makes orphans of those of their blobs that no file has. Some may have been uploaded, which cannot be told any more. */
+static int keep_doubted(struct volume *v, const struct logged *d, struct doubt doubt)
+{
+	doubt.volume = v;
+	doubt.id = d->id;
+	return volume_evicts(v) || doubt.after >= doubt.until
+		       ? 0
+		       : write_log_each(v, &d->pin, keep_if_doubted, &doubt);
+}
+
+/* The masters forget a delegation soon after it was returned, but also by a restore, and a week after they have given it up. The
+ * sorting after a restore covers a log that was here at that time. */
+static int keep_forgotten(struct volume *v, const struct logged *d, const NsReply *poll)
+{
+	int64_t restored_ns = poll->totals->restored_ns;
+
+	return d->overdue_ns && clock_boot_ns() - d->overdue_ns < NS_UNRETURNED_KEPT_NS - 2 * OVERDUE_NS
+		       ? 0
+		       : keep_doubted(v, d,
+				      (struct doubt){.until = UINT64_MAX,
+						     .before_ns = MAX(restored_ns,
+								      poll->now_ns - NS_UNRETURNED_KEPT_NS +
+									      OVERDUE_NS),
+						     .time_ns = restored_ns ? restored_ns : poll->now_ns});
+}
+
 /* -ERR_CORRUPT if this log lacks a record that may have been acknowledged. */
-static int send_from_log(struct volume *v, const struct logged *d, const NsDelegation *known)
+static int send_from_log(struct volume *v, struct logged *d, const NsDelegation *known)
 {
 	bool follows_reboot = d->role == ROLE_HOLDER_BEFORE_REBOOT && ns_takes_prefix(v->format, known);
 	bool was_given_up = known->state == NS_DELEGATION(ABANDONED) || !known->n_logs ||
 			    (known->state == NS_DELEGATION(TAKEN_OVER) && follows_reboot);
 	/* The last record does not say whether it was acknowledged, and the replica's copy may have been damaged. */
 	bool keeps_all = d->role == ROLE_REPLICA || (was_given_up && ns_takes_prefix(v->format, known));
-	struct reading s = {.id = d->id,
+	struct reading s = {.volume = v,
+			    .needs_files = (known->state != NS_DELEGATION(ACTIVE) || !known->n_logs) &&
+					   write_log_lacks_blobs(v),
+			    .id = d->id,
 			    .sequence = known->sequence,
 			    .acknowledged = d->sequence,
 			    .follows_reboot = follows_reboot};
@@ -170,12 +244,25 @@ static int send_from_log(struct volume *v, const struct logged *d, const NsDeleg
 	list_init(&s.records);
 	(void)!write_log_sync(v, d->range); /* if that fails, its last records were not acknowledged */
 	int r = write_log_each(v, &d->pin, collect_record, &s);
+	struct doubt doubt = {.before_ns = INT64_MAX, .time_ns = known->granted_ns};
+
+	d->is_unreadable = r && !orphans_error_is_transient(r);
+	/* A refusal is reported once, and the attempt that got it may have failed to keep the blob. */
+	doubt.after = d->applied = known->has_refusal ? d->applied : known->sequence;
+	doubt.until = keeps_all ? known->sequence : MIN(known->sequence, s.acknowledged);
+	if (!r)
+		r = keep_doubted(v, d, doubt);
 	if (!r)
 		r = records_send(v, &s.records, keeps_all ? UINT64_MAX : s.acknowledged);
 	list_for_each_safe (l, next, &s.records)
 		record_free(v, LIST_ENTRY(l, struct record, link));
 	repair_request(v);
-	return !r && (!s.has_begun || s.is_damaged || s.acknowledged > s.sequence) ? -ERR_CORRUPT : r;
+	if (r || (s.has_begun && !s.is_damaged && s.acknowledged <= s.sequence))
+		return r;
+	doubt.after = s.sequence; /* no record beyond the gap can be sent */
+	doubt.until = UINT64_MAX;
+	r = keep_doubted(v, d, doubt);
+	return r ? r : -ERR_CORRUPT;
 }
 
 static void postpone_return(struct volume *v, struct logged *d)
@@ -196,6 +283,8 @@ static int settle(struct volume *v, struct logged *d)
 
 	if (lacks_records)
 		r = send_from_log(v, d, known);
+	else if (!r && !known)
+		r = keep_forgotten(v, d, poll);
 	if (!r && clock_mono_ns() < d->return_ns) {
 		postpone_return(v, d);
 		return 0;
@@ -245,7 +334,8 @@ static int settle_due(struct volume *v, bool for_job)
 static bool has_log_of(struct volume_delegations *all, uint64_t id)
 {
 	(void)pthread_mutex_lock(&all->intake);
-	bool is_logged = find(all, id) != NULL;
+	const struct logged *d = find(all, id);
+	bool is_logged = d && !d->is_unreadable;
 	(void)pthread_mutex_unlock(&all->intake);
 
 	LOCK_GUARD(&all->lock);

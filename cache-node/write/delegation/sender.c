@@ -107,6 +107,53 @@ bool delegation_make_durable(struct delegation *d, uint64_t sequence)
 	return make_durable(d, sequence);
 }
 
+/* Copies the records up to @sequence that the replicas may lack to d->pushed, after one that spares them the flush. Returns the
+ * length, or 0 if they do not fit. */
+static size_t copy_unpushed(struct delegation *d, uint64_t sequence)
+{
+	const NsLogRecord first = {NS_INIT(log_record), .skips_sync = true};
+	struct namespace_reply batch = {0};
+	size_t len = write_log_add(d->volume, &first, &batch, NULL) == 0 ? batch.len : 0;
+
+	if (len)
+		memcpy(d->pushed, batch.bytes, len);
+	(void)mem_free(batch.bytes);
+	for (struct list *l = d->queue.next; len && l != &d->queue && record_at(l)->sequence <= sequence;
+	     l = l->next) {
+		const struct namespace_reply *part = &record_at(l)->batch;
+
+		if (len + part->len > PEER_RECORDS_MAX)
+			return 0;
+		if (part->len)
+			memcpy(d->pushed + len, part->bytes, part->len);
+		len += part->len;
+	}
+	return len;
+}
+
+/* The next sync pushes these records again, and a replica takes each only once. */
+bool delegation_share(struct delegation *d, uint64_t sequence)
+{
+	struct volume_delegations *all = d->volume->delegations;
+
+	PROFILE_WAIT(WAIT_LOCAL);
+	LOCK_GUARD(&all->lock);
+	while (d->logs.count > 1 && d->logs_state == LOGS_SYNCING && d->durable < sequence)
+		(void)pthread_cond_wait(&all->synced, &all->lock);
+	if (d->logs.count == 1 || d->logs_state == LOGS_FAILED || d->durable >= sequence)
+		return d->logs_state != LOGS_FAILED;
+	size_t len = copy_unpushed(d, sequence);
+
+	if (!len)
+		return make_durable(d, sequence);
+	d->logs_state = LOGS_SYNCING;
+	(void)pthread_mutex_unlock(&all->lock);
+	int r = replicas_push(d->volume, &d->logs, (struct slice){d->pushed, len}, NULL, NULL);
+	(void)pthread_mutex_lock(&all->lock);
+	end_sync(d, !r, d->durable);
+	return d->logs_state != LOGS_FAILED;
+}
+
 /* ---- to the masters ---- */
 
 /* It waits for a node that restarts, unless there are too few anyway and an upload can make up for that. */
@@ -152,23 +199,33 @@ static int add_with_copies(struct volume *v, const struct record *r, struct name
 	return result;
 }
 
-/* This can happen to an acknowledged record only after its logs were given up. */
-static void keep_refused(struct volume *v, const struct record *r, const NsReply *reply)
+int record_keep_blob(struct volume *v, const NsBlob *blob, int64_t time_ns)
+{
+	int r = blob_delete(volume_blobs(v), (struct blob_id){blob->lease, blob->sequence},
+			    proof_of_orphan(v->channel->dataset, time_ns));
+
+	return r ? volume_fail(v, "cannot set the data of a refused change aside, so its log is kept",
+			       err_text(r))
+		 : 0;
+}
+
+/* This can happen to an acknowledged record only after its logs were given up. After an error the record has to stay in the log,
+ * which keeps the collection from its blob. */
+static int keep_refused(struct volume *v, const struct record *r, const NsReply *reply)
 {
 	NsRequest *q = larder__ns__request__unpack(NULL, r->len, r->request);
-	const struct deletion orphaned = {
-		.reason = DELETE_UNREFERENCED, .dataset = v->channel->dataset, .restored_ns = reply->now_ns};
+	int result = 0;
 
+	if (!q)
+		return -ENOMEM;
 	(void)volume_fail(v,
 			  "the masters refused a logged change; larder pending lists its data as an orphan",
 			  err_text(-reply->error));
-	if (q) /* its further records would be refused too */
-		delegation_recall_own(v, q->delegation);
-	for (size_t i = 0; q && i < q->n_blobs; i++)
-		(void)blob_delete(volume_blobs(v),
-				  (struct blob_id){q->blobs[i]->lease, q->blobs[i]->sequence}, orphaned);
-	if (q)
-		(void)message_free(&q->base);
+	delegation_recall_own(v, q->delegation); /* its further records would be refused too */
+	for (size_t i = 0; !result && i < q->n_blobs; i++)
+		result = record_keep_blob(v, q->blobs[i], reply->now_ns);
+	(void)message_free(&q->base);
+	return result;
 }
 
 struct sending {
@@ -187,10 +244,13 @@ static int note_reply(void *sending, const NsReply *reply)
 		return volume_fail(s->volume, "the masters did not take a logged change",
 				   err_text(-reply->error));
 	/* A directory stays if the deletion of one of its files was canceled. */
-	if (reply->error && reply->error != ENOTEMPTY && r->sequence <= s->durable)
-		keep_refused(s->volume, r, reply);
-	record_free(s->volume, r);
-	return 0;
+	int result = reply->error && reply->error != ENOTEMPTY && r->sequence <= s->durable
+			     ? keep_refused(s->volume, r, reply)
+			     : 0;
+
+	if (!result)
+		record_free(s->volume, r);
+	return result;
 }
 
 static int send_batch(struct sending *s)

@@ -168,10 +168,9 @@ static bool commits_stream(struct volume_file *f, enum commit_reason reason)
 	       volume_file_is_stream(f);
 }
 
-static bool commits_killed_records(struct volume_file *f, enum commit_reason reason)
+static bool keeps_killed_writes(struct volume_file *f, enum commit_reason reason)
 {
-	return f->write_error == EOWNERDEAD && reason >= COMMIT_SYNC &&
-	       ns_format_has(f->volume->format, NS_KILL_REPORTS) && file_has_line_records(f);
+	return f->write_error == EOWNERDEAD && reason >= COMMIT_SYNC && file_outlives_writer(f);
 }
 
 static int commit_writes(struct volume_file *f, enum commit_reason reason, NsRequest *progress)
@@ -193,7 +192,7 @@ static int commit_writes(struct volume_file *f, enum commit_reason reason, NsReq
 		       .mask = f->attributes.mask,
 		       .appends = f->only_appends,
 		       .stream = commits_stream(f, reason),
-		       .line_records = commits_killed_records(f, reason),
+		       .keeps_written = keeps_killed_writes(f, reason),
 		       .expected = f->base_version ? &(NsInode){NS_INIT(inode), .version = f->base_version}
 						   : NULL,
 		       .attributes = &(NsInode){NS_INIT(inode), .size = f->size, .mtime = f->mtime,

@@ -165,7 +165,7 @@ void journals_close_shared(struct volume *v)
 	for (size_t i = 0; i < JOURNAL_SLOTS; i++)
 		if (j->fd < 0 || j->inodes[i])
 			return;
-	(void)staging_delete(v->records_fd, SHARED_NAME, (struct deletion){.reason = DELETE_JOURNAL});
+	(void)staging_delete_record(v->records_fd, SHARED_NAME);
 	j->fd = fd_close(j->fd);
 }
 
@@ -305,8 +305,7 @@ void file_journal_delete(struct volume_file *f)
 		free_slot(f);
 	}
 	if (f->journal_fd >= 0 || !file_is_loaded(f) || file_has_failed(f))
-		(void)staging_delete(f->volume->records_fd, name_of(f->id, name),
-				     (struct deletion){.reason = DELETE_JOURNAL});
+		(void)staging_delete_record(f->volume->records_fd, name_of(f->id, name));
 	f->journal_fd = fd_close(f->journal_fd);
 	f->journal_bytes = 0;
 }

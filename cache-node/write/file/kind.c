@@ -21,11 +21,13 @@ char *file_find_path(struct volume_file *f)
 										      : NULL;
 }
 
-bool file_has_line_records(struct volume_file *f)
+bool file_outlives_writer(struct volume_file *f)
 {
 	CLEANUP(free_str) char *path = file_find_path(f);
 
-	return path && write_patterns_match_line_records(path);
+	if (!path || write_patterns_match_atomic(volume_spec(f->volume), path))
+		return false;
+	return ns_format_has(f->volume->format, NS_KEPT_COPIES) || write_patterns_match_line_records(path);
 }
 
 void file_set_first_path(struct volume_file *f, char *path)

@@ -160,6 +160,5 @@ int lock_table_read(int dir_fd, uint64_t inode, uint64_t delegation, NsLocks **r
 
 void lock_table_delete(int dir_fd, uint64_t inode, uint64_t delegation)
 {
-	(void)staging_delete(dir_fd, name_of(inode, delegation).text,
-			     (struct deletion){.reason = DELETE_JOURNAL});
+	(void)staging_delete_record(dir_fd, name_of(inode, delegation).text);
 }

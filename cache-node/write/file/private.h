@@ -237,8 +237,8 @@ MUST_CHECK uint64_t *files_list_written(struct volume *v);
 
 /* The file's path now, which the caller frees. NULL if it is not known, or decides nothing. It may ask the masters. */
 MUST_CHECK char *file_find_path(struct volume_file *f);
-/* Whether its name is that of a file of line records. It may ask the masters. */
-bool file_has_line_records(struct volume_file *f);
+/* Whether by its name it keeps what a killed writer has written. It may ask the masters. */
+bool file_outlives_writer(struct volume_file *f);
 /* Sets the path that decides whether the file is a stream, and takes ownership of it. NULL: the next that is found decides. */
 void file_set_first_path(struct volume_file *f, char *path);
 /* Sets that to the file's path now, unless it has one. */
@@ -295,6 +295,9 @@ uint64_t file_journal_inode(const char *name); /* 0 if that is no journal's name
 bool size_limits_exist(struct volume *v);
 
 /* ---- whole.c ---- */
+
+/* Before a file of a Cache volume is opened for reading. -ENOENT while another node has not closed or synced it yet. */
+[[nodiscard]] int file_require_finished(struct volume_file *f);
 
 /* Before a file of a Cache volume is opened. -ESTALE if its data or its writer is lost; it then has no name any more. */
 MUST_CHECK int file_require_whole(struct volume_file *f, bool will_read);

@@ -411,6 +411,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		file_note_writer(f);
 	if (!r)
 		r = open_adopted(f, write && !shared);
+	if (!r && !write && volume_evicts(v) && (flags & OPEN_TO_READ || !flags))
+		r = file_require_finished(f);
 	if (!r)
 		r = volume_evicts(v) ? file_require_whole(f, flags & OPEN_TO_READ) : await_restored(f, write);
 	if (!r)
@@ -473,7 +475,7 @@ static int open_created(struct volume *v, const NsReply *created, struct volume_
 	return 0;
 }
 
-int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
+static int create_file(struct volume *v, struct volume_once *once, struct volume_name name, bool is_exclusive,
 		       NsInode *attributes, NsReply **ret, struct volume_file **ret_file)
 {
 	/* The limits of a tenant apply when a temporary file gets its name, and only the masters check them then. */
@@ -483,6 +485,7 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 			     .path = ns_text(path),
 			     .attributes = attributes,
 			     .lease = random_id(),
+			     .exclusive = is_exclusive,
 			     .stream = name.dir && volume_spec(v)->source_count &&
 				       path_database_log_suffix(path) && !volume_is_commit_file(v, path)};
 	int r = name.dir ? volume_check_new_path(v, path) : 0;
@@ -493,6 +496,18 @@ int volume_create_file(struct volume *v, struct volume_once *once, struct volume
 	return (*ret)->answered_by || (*ret)->inode->lease == q.lease
 		       ? open_created(v, *ret, ret_file)
 		       : volume_open(v, (*ret)->inode->id, true, ret_file);
+}
+
+int volume_create_file(struct volume *v, struct volume_once *once, struct volume_name name,
+		       NsInode *attributes, NsReply **ret, struct volume_file **ret_file)
+{
+	return create_file(v, once, name, false, attributes, ret, ret_file);
+}
+
+int volume_create_exclusive(struct volume *v, struct volume_once *once, struct volume_name name,
+			    NsInode *attributes, NsReply **ret, struct volume_file **ret_file)
+{
+	return create_file(v, once, name, true, attributes, ret, ret_file);
 }
 
 void volume_file_make_durable(struct volume_file *f)

@@ -69,6 +69,29 @@ bool content_drop_if_lost(const struct content *c, int *result)
 	return true;
 }
 
+int file_require_finished(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+	CLEANUP(ns_reply_free) NsReply *now = NULL;
+
+	if (!c->reply->inode->unfinished)
+		return 0;
+	(void)pthread_mutex_lock(&f->lock);
+	bool is_written_here = f->writers != 0;
+	(void)pthread_mutex_unlock(&f->lock);
+	if (is_written_here)
+		return 0;
+	int r = volume_send(f->volume, NULL, (NsRequest){NS_REQUEST(CONTENT), .inode = f->id}, &now);
+
+	if (r || !now->inode->unfinished)
+		return r ? r : file_refresh(f);
+	/* The file of a lost writer is unlinked by the next check. */
+	return now->lease && strcmp(now->lease->node, volume_node(f->volume)) != 0 &&
+			       !writer_is_lost(f->volume, now->lease)
+		       ? -ENOENT
+		       : 0;
+}
+
 int file_require_whole(struct volume_file *f, bool will_read)
 {
 	for (int attempt = 0; attempt < ATTEMPTS; attempt++) {

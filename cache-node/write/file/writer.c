@@ -318,9 +318,11 @@ static bool resolve(struct modification *m, uint64_t size)
 static bool is_restorable_version(struct volume_file *f)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
+	const NsInode *n = c ? c->reply->inode : nullptr;
 
-	return c && c->reply->inode->size && (f->reported >= COMMIT_SYNC || !c->reply->inode->unfinished) &&
-	       volume_spec(f->volume)->source_count;
+	/* After a kill has emptied it, the next one has to be reported too, or its half would pass for a closed version. */
+	return n && (n->size || (n->killed_version && ns_format_has(f->volume->format, NS_KEPT_COPIES))) &&
+	       (f->reported >= COMMIT_SYNC || !n->unfinished) && volume_spec(f->volume)->source_count;
 }
 
 /* -EAGAIN if there is no room for it; -ERESTART if there may be some now. */
@@ -435,7 +437,7 @@ static bool is_empty_and_idle(struct volume_file *f)
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
 	return f->shared && file_is_loaded(f) && !f->lease && !file_has_failed(f) && c &&
-	       !c->reply->inode->size && !c->reply->inode->lease;
+	       !c->reply->inode->size && !c->reply->inode->lease && !is_restorable_version(f);
 }
 
 /* Lock files are opened with O_TRUNC again and again, which should cost neither a lease nor an upload. */

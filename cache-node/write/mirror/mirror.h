@@ -12,7 +12,21 @@
 #include "common/source/write.h"
 
 /* The tag of an upload starts with its scope and its inode. */
-#define UPLOAD_TAG_START "%" PRIx64 "-%" PRIx64
+#define UPLOAD_TAG_START  "%" PRIx64 "-%" PRIx64
+#define UPLOAD_TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* then the version, and when it began */
+
+/* Where the marker of a directory says that a whole copy of its previous version is. */
+enum previous_place : uint8_t { PREVIOUS_NOWHERE, PREVIOUS_BESIDE, PREVIOUS_INSIDE };
+
+#define MARKER_TAG_INSIDE 1u /* as the version in the tag of an empty marker */
+
+/* ---- late_uploads.c ---- */
+
+/* The scope of the tags at @path, after the restore of @restored_ns. */
+uint64_t store_tag_scope(const struct volume *v, const char *path, int64_t restored_ns);
+
+/* For Inode.upload_ns: 0 unless @tag has that scope. */
+int64_t store_upload_ns(const struct volume *v, const char *path, int64_t restored_ns, const char *tag);
 
 /* ---- records.c ---- */
 
@@ -21,6 +35,9 @@ MUST_CHECK int mirror_open(struct volume *v);
 void mirror_close(struct volume *v);
 
 /* ---- store.c ---- */
+
+/* From the size and the tag of that marker. */
+enum previous_place store_previous_place(const struct source_object *marker);
 
 /* An object as the store and the cache name it. Do not copy it. */
 struct store_file {

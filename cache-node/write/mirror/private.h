@@ -95,6 +95,8 @@ bool import_wants_rights(struct volume *v);
 
 /* Imports a directory for the LIST that @asked answers. -EOVERFLOW if it should be merged with the store's pages instead. */
 MUST_CHECK int volume_import_for_listing(struct volume *v, struct flat_listing *flat, const NsReply *asked);
+/* Sets upload_ns in those entries of @import whose paths have had an upload without an answer. */
+[[nodiscard]] int import_date_uploads(struct volume *v, const NsRequest *import);
 /* 1 if the store lists the directory @path, but has no keys below it, as a versioned MinIO bucket does; else 0 or -EIO. */
 MUST_CHECK int import_is_phantom(struct volume *v, const char *path, size_t len);
 

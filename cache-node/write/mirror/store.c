@@ -2,6 +2,8 @@
  * Access to the store, its names for objects, and its health.
  */
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/sync_mode.h"
@@ -149,8 +151,8 @@ int volume_check_new_path(struct volume *v, const char *path)
 	if (!len || !spec->source_count)
 		return 0;
 	if (name_is_marked(path, len) || strstr(path, SOURCE_TEMPORARY_PREFIX) ||
-	    strstr(path, NS_SPILL_PREFIX) || ns_is_marker(path) || ns_is_in_previous_copy(path) ||
-	    (has_padded_dots(path) && store_lists_empty_prefixes(v)))
+	    strstr(path, NS_SPILL_PREFIX) || strstr(path, NS_KEPT_PREFIX) || ns_is_marker(path) ||
+	    ns_is_in_previous_copy(path) || (has_padded_dots(path) && store_lists_empty_prefixes(v)))
 		return -EINVAL;
 	return dataset_store_check_path(spec->sources[0].kind, path);
 }
@@ -172,4 +174,16 @@ bool store_probe_empty_prefixes(struct volume *v)
 	writer.timeout_ns = MIN(writer.timeout_ns, REFRESH_TIMEOUT_NS);
 	source_probe_prefixes(&writer);
 	return source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
+}
+
+enum previous_place store_previous_place(const struct source_object *marker)
+{
+	uint64_t scope, inode, version, began_ns;
+
+	if (marker->size)
+		return PREVIOUS_BESIDE;
+	return sscanf(marker->tag, UPLOAD_TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 && !inode &&
+			       version == MARKER_TAG_INSIDE
+		       ? PREVIOUS_INSIDE
+		       : PREVIOUS_NOWHERE;
 }

@@ -17,6 +17,7 @@
 #include "common/base/err.h"
 #include "common/base/fd.h"
 #include "common/base/hash.h"
+#include "common/base/text.h"
 
 #define DIRECTORY   "staging"
 #define MAGIC       0x31424c4cu /* "LLB1" */
@@ -24,13 +25,6 @@
 #define COPY_PREFIX "copy-"
 
 static atomic_uint copies_begun; /* gives each incomplete copy a name of its own */
-
-static const struct deletion unacknowledged = {.reason = DELETE_UNACKNOWLEDGED};
-
-static struct deletion moved_to(int dir_fd)
-{
-	return (struct deletion){.reason = DELETE_MOVED, .copy_fd = dir_fd};
-}
 
 struct blob_name blob_name_of(struct blob_id id)
 {
@@ -64,7 +58,7 @@ static uint64_t disk_bytes_of(int dir_fd, const char *name)
 	return fstatat(dir_fd, name, &st, 0) == 0 ? disk_bytes((uint64_t)st.st_size) : 0;
 }
 
-static int delete_in(struct staging *s, size_t place, const char *name, struct deletion why)
+static int delete_in(struct staging *s, size_t place, const char *name, struct proof why)
 {
 	int dir_fd = staging_place_fd(s, place);
 	uint64_t bytes = disk_bytes_of(dir_fd, name);
@@ -75,7 +69,7 @@ static int delete_in(struct staging *s, size_t place, const char *name, struct d
 	return r == -ENOENT ? 0 : r;
 }
 
-static int delete_file(struct staging *s, const char *name, struct deletion why)
+static int delete_file(struct staging *s, const char *name, struct proof why)
 {
 	int failure = 0;
 
@@ -111,19 +105,34 @@ int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), voi
 	DIR *dir = fd < 0 ? NULL : fdopendir(fd);
 
 	if (!dir) {
+		r = -errno;
 		(void)fd_close(fd);
-		return -errno;
+		return r;
 	}
-	for (const struct dirent *e; !r && (e = readdir(dir));)
-		r = e->d_name[0] == '.' ? 0 : visit(ctx, e->d_name);
+	for (bool more = true; !r && more;) {
+		errno = 0;
+		const struct dirent *e = readdir(dir);
+
+		more = e != NULL;
+		r = !e ? -errno : e->d_name[0] == '.' ? 0 : visit(ctx, e->d_name);
+	}
 	(void)closedir(dir);
 	return r;
 }
 
 static int make_directory(int parent_fd, const char *name)
 {
-	if (mkdirat(parent_fd, name, 0700) == 0 ? fsync(parent_fd) != 0 : errno != EEXIST)
+	bool is_new = mkdirat(parent_fd, name, 0700) == 0;
+
+	if (!is_new && errno != EEXIST)
 		return -errno;
+	if (is_new && fsync(parent_fd) != 0) {
+		int r = -errno;
+
+		(void)unlinkat(parent_fd, name,
+			       AT_REMOVEDIR); /* or the next attempt would take it for durable */
+		return r;
+	}
 	int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	return fd < 0 ? -errno : fd;
 }
@@ -179,7 +188,7 @@ static int copy_file(int from_fd, int to_fd, const char *name)
 	if (!r && (renameat(to_fd, temporary, to_fd, name) != 0 || fsync(to_fd) != 0))
 		r = -errno;
 	if (r)
-		(void)staging_delete(to_fd, temporary, unacknowledged);
+		(void)staging_delete_record(to_fd, temporary);
 	return r;
 }
 
@@ -199,9 +208,11 @@ static int take_journal(const struct visit *v, const char *name)
 
 	if (fstatat(v->dir_fd, name, &there, 0) != 0)
 		return -errno;
-	bool is_stale = fstatat(v->staging->dir_fd, name, &here, 0) == 0 && here.st_mtime > there.st_mtime;
-	int r = is_stale ? 0 : copy_file(v->dir_fd, v->staging->dir_fd, name);
-	return r ? r : staging_delete(v->dir_fd, name, moved_to(v->staging->dir_fd));
+	if (!text_after(name, STAGING_LOG_PREFIX) && fstatat(v->staging->dir_fd, name, &here, 0) == 0 &&
+	    here.st_mtime > there.st_mtime)
+		return staging_delete_record(v->dir_fd, name);
+	int r = copy_file(v->dir_fd, v->staging->dir_fd, name);
+	return r ? r : staging_delete(v->dir_fd, name, proof_of_copy(v->staging->dir_fd));
 }
 
 static int count_file(void *ctx, const char *name)
@@ -212,7 +223,7 @@ static int count_file(void *ctx, const char *name)
 	if (blob_parse_name(name, &id))
 		staging_charge(v->staging, v->place, disk_bytes_of(v->dir_fd, name));
 	else if (strncmp(name, COPY_PREFIX, strlen(COPY_PREFIX)) == 0)
-		(void)staging_delete(v->dir_fd, name, unacknowledged);
+		(void)staging_delete_record(v->dir_fd, name);
 	else if (v->dir_fd != v->staging->dir_fd)
 		return take_journal(v, name);
 	return 0;
@@ -286,7 +297,7 @@ int staging_adopt(struct staging *s, size_t place, int from_fd, const char *name
 	if (linkat(from_fd, name, dir_fd, name, 0) != 0)
 		return errno == EEXIST || errno == ENOENT ? 0 : -errno;
 	staging_charge(s, place, disk_bytes_of(dir_fd, name));
-	return fsync(dir_fd) != 0 ? -errno : staging_delete(from_fd, name, moved_to(dir_fd));
+	return staging_delete(from_fd, name, proof_of_copy(dir_fd));
 }
 
 /* The dataset that has the directory @name; 0 for any other name. */
@@ -303,7 +314,7 @@ struct pruning {
 	staging_prune_fn *is_deleted;
 	void *ctx;
 	int dir_fd; /* of the dataset that is being removed */
-	struct deletion why;
+	struct proof why;
 };
 
 static int prune_file(void *pruning, const char *name)
@@ -317,10 +328,12 @@ static int prune_file(void *pruning, const char *name)
 static int prune_directory(void *pruning, const char *name)
 {
 	struct pruning *p = pruning;
+	uint64_t dataset = dataset_of(name);
+	int64_t restored_ns = 0;
 
-	p->why = (struct deletion){.reason = DELETE_DATASET, .dataset = dataset_of(name)};
-	if (!p->why.dataset || !p->is_deleted(p->ctx, p->why.dataset, &p->why.restored_ns))
+	if (!dataset || !p->is_deleted(p->ctx, dataset, &restored_ns))
 		return 0;
+	p->why = proof_of_deleted_dataset(dataset, restored_ns);
 	CLEANUP(fd_close)
 	int fd = p->dir_fd = openat(p->top, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
@@ -443,7 +456,7 @@ static int create(struct blob_writer *w, struct staging *s, struct blob_id id, b
 	int r = s->other_count ? -EEXIST : create_in(w, place);
 	if (r != -EEXIST)
 		return r;
-	(void)delete_file(s, w->name, unacknowledged);
+	(void)delete_file(s, w->name, proof_of_draft());
 	r = create_in(w, place);
 	return r && !copy && staging_choose_place(s) != place ? create_in(w, staging_choose_place(s)) : r;
 }
@@ -691,10 +704,10 @@ int blob_put(struct staging *s, struct blob_id id, const uint8_t *bytes, uint32_
 void blob_abandon(struct blob_writer *w)
 {
 	w->fd = fd_close(w->fd);
-	(void)delete_file(w->staging, w->name, unacknowledged);
+	(void)delete_file(w->staging, w->name, proof_of_draft());
 }
 
-int blob_delete(struct staging *s, struct blob_id id, struct deletion why)
+int blob_delete(struct staging *s, struct blob_id id, struct proof why)
 {
 	const struct blob_name name = blob_name_of(id);
 	int r = delete_file(s, name.text, why);
@@ -831,8 +844,7 @@ static int move_blob(struct staging *s, size_t from, const char *name, struct bl
 			return r;
 		staging_charge(s, to, disk_bytes(DATA_AT + h.size) - replaced);
 	}
-	int r = blob_sync(s, id);
-	return r ? r : delete_in(s, from, name, moved_to(staging_place_fd(s, to)));
+	return delete_in(s, from, name, proof_of_copy(staging_place_fd(s, to)));
 }
 
 static int gather_file(void *ctx, const char *name)

@@ -140,6 +140,6 @@ bool blob_has_survived(const struct staging *s, struct blob_id id, uint32_t boot
 /* Whether a file of that name is here, in any state. */
 bool blob_exists(const struct staging *s, struct blob_id id);
 /* As staging_delete(), in all places. 0 also if it is in none. */
-int blob_delete(struct staging *s, struct blob_id id, struct deletion why);
+int blob_delete(struct staging *s, struct blob_id id, struct proof why);
 
 #endif

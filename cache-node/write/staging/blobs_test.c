@@ -46,7 +46,7 @@ static bool always(void *restored_ns, uint64_t dataset, int64_t *ret_restored_ns
 
 static int tear_down(void **state)
 {
-	assert_int_equal(blob_delete(&staging, id, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+	assert_int_equal(blob_delete(&staging, id, proof_of_discard()), 0);
 	assert_int_equal(space.bytes, 0);
 	staging_close(&staging);
 	staging_prune(parent_fd, always, NULL);
@@ -81,7 +81,7 @@ static void a_copy_from_passed_checksums_equals_the_original(void **state)
 	assert_int_equal(checksums[0], crc32c(0, data + 5, BLOB_BLOCK_BYTES - 5));
 	assert_int_equal(checksums[1], crc32c(0, data + BLOB_BLOCK_BYTES, 5));
 	assert_int_equal(blob_read_summed(&staging, id, 0, got, SIZE, checksums), 0);
-	assert_int_equal(blob_delete(&staging, id, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+	assert_int_equal(blob_delete(&staging, id, proof_of_discard()), 0);
 	assert_int_equal(blob_create(&writer, &staging, id, true), 0);
 	assert_int_equal(blob_append_summed(&writer, got, first, checksums), 0);
 	assert_int_equal(blob_append_summed(&writer, got + first, SIZE - first, checksums + 2), 0);
@@ -132,7 +132,7 @@ static void a_blob_from_the_log_has_its_label(void **state)
 	assert_true(blob_read_label(&staging, other, &label));
 	assert_memory_equal(&label, &text, sizeof text);
 	assert_true(blob_is_present(&staging, other, 100, true));
-	assert_int_equal(blob_delete(&staging, other, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+	assert_int_equal(blob_delete(&staging, other, proof_of_discard()), 0);
 }
 
 static void any_flipped_bit_is_noticed(void **state)
@@ -211,7 +211,7 @@ static void blobs_stay_readable_while_they_move_to_another_place(void **state)
 	assert_memory_equal(got, data, SIZE);
 	assert_int_equal(space.bytes, used);
 	space.layout = (struct staging_layout){0};
-	assert_int_equal(blob_delete(&staging, id, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+	assert_int_equal(blob_delete(&staging, id, proof_of_discard()), 0);
 	staging_prune(new_fd, always, NULL);
 	assert_int_equal(unlinkat(new_fd, "staging", AT_REMOVEDIR), 0);
 	close(new_fd);
@@ -265,7 +265,7 @@ static void blobs_go_to_the_disk_with_most_room(void **state)
 	assert_false(staging_has_files(second_fd));
 	for (struct blob_id b = {1, 1}; b.sequence <= 4; b.sequence++) {
 		assert_true(blob_is_present(&staging, b, SIZE, true));
-		assert_int_equal(blob_delete(&staging, b, (struct deletion){.reason = DELETE_DISCARDED}), 0);
+		assert_int_equal(blob_delete(&staging, b, proof_of_discard()), 0);
 	}
 	space.layout = (struct staging_layout){0};
 	staging_prune(second_fd, always, NULL);
@@ -321,19 +321,27 @@ static void a_deleted_dataset_leaves_orphans_if_the_node_has_missed_a_restore(vo
 
 static void a_blob_is_deleted_only_with_evidence(void **state)
 {
-	const struct deletion unfounded[] = {{.reason = DELETE_JOURNAL},
-					     {.reason = DELETE_UNREFERENCED},
-					     {.reason = DELETE_MOVED, .copy_fd = parent_fd},
-					     {.reason = DELETE_MOVED, .copy_fd = staging.dir_fd}};
+	char *holders[] = {ns_text("other"), ns_text("own")};
+	const struct proof unfounded[] = {{},
+					  proof_of_release(0, nullptr, 0),
+					  proof_of_release(1, &(NsBlob){NS_INIT(blob), .references = 1}, 0),
+					  proof_of_deleted_dataset(0, 0),
+					  proof_of_holders(holders, 0, "own"),
+					  proof_of_holders(holders, 2, "own"),
+					  proof_of_checkpoint(0, 0),
+					  proof_of_copy(parent_fd),
+					  proof_of_copy(staging.dir_fd)};
 
+	assert_int_equal(blob_append(&writer, (const uint8_t *)"x", 1), 0);
 	assert_int_equal(blob_seal(&writer), 0);
 	for (size_t i = 0; i < LENGTH(unfounded); i++)
 		assert_int_equal(blob_delete(&staging, id, unfounded[i]), -EPERM);
+	assert_int_equal(staging_delete_record(staging.dir_fd, blob_name_of(id).text), -EPERM);
+	assert_int_equal(fd_write_file(parent_fd, blob_name_of(id).text, "cut", 3, 0600), 0);
+	assert_int_equal(blob_delete(&staging, id, proof_of_copy(parent_fd)), -EPERM);
+	assert_int_equal(unlinkat(parent_fd, blob_name_of(id).text, 0), 0);
 	assert_int_equal(restore_mark_sorted(staging.dir_fd, 1, 5), 0);
-	assert_int_equal(
-		blob_delete(&staging, id,
-			    (struct deletion){.reason = DELETE_UNREFERENCED, .dataset = 1, .restored_ns = 5}),
-		0);
+	assert_int_equal(blob_delete(&staging, id, proof_of_release(1, nullptr, 5)), 0);
 	assert_false(staging_has_files(parent_fd));
 	remove_orphans("complete");
 }

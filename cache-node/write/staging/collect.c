@@ -5,6 +5,8 @@
  * only if it may have missed some: after a start, an election or a restore.
  */
 #include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
 
 #include "cache-node/write/staging/private.h"
 #include "common/base/mem.h"
@@ -73,8 +75,7 @@ void collect_end_transit(struct volume *v, struct blob_id id, const struct holde
 	struct volume_staging *s = v->staging;
 
 	if (holders &&
-	    blob_delete(&s->blobs, id,
-			(struct deletion){.reason = DELETE_FORWARDED, .other_copies = holders->count}) == 0)
+	    blob_delete(&s->blobs, id, proof_of_holders(holders->names, holders->count, volume_node(v))) == 0)
 		wait_signal(v, EVENT_ROOM);
 	LOCK_GUARD(&s->lock);
 	struct blob_id *slot = find_transit(s, id);
@@ -122,23 +123,20 @@ static int delete_if_dead(void *pass, struct blob_id id, const NsBlob *record, c
 			collect_watch(v, id);
 		return 0;
 	}
-	const struct deletion why = {
-		.reason = DELETE_UNREFERENCED,
-		.dataset = v->channel->dataset,
-		.restored_ns = volume_evicts(v) || orphans_are_sorted_out(v, totals->restored_ns)
-				       ? 0
-				       : totals->restored_ns};
+	int64_t restored_ns =
+		volume_evicts(v) || orphans_are_sorted_out(v, totals->restored_ns) ? 0 : totals->restored_ns;
 
 	/* The masters may only have yet to hear of it. */
-	if (!why.restored_ns && v->hooks->has_late_log(v)) {
+	if (!restored_ns && v->hooks->has_late_log(v)) {
 		collect_watch(v, id);
 		job_request(v, JOB_COLLECT);
 		return 0;
 	}
-	int r = blob_delete(&v->staging->blobs, id, why);
+	int r = blob_delete(&v->staging->blobs, id,
+			    proof_of_release(v->channel->dataset, record, restored_ns));
 
 	/* Garbage on a failing disk must not stop the collection, but a disk with a possible orphan is not sorted. */
-	return why.restored_ns && r && blob_exists(&v->staging->blobs, id) ? r : 0;
+	return restored_ns && r && blob_exists(&v->staging->blobs, id) ? r : 0;
 }
 
 static int take_back(void *pass, struct blob_id id, const NsBlob *record, UNUSED const NsTotals *totals)
@@ -160,6 +158,20 @@ static int take_orphans_back(void *volume, size_t place, int dir_fd)
 		r = finish_batch(&p);
 	p.volume->all->space->orphans_changed = true;
 	return r;
+}
+
+static int stop_at_blob(void *name, UNUSED size_t place, int dir_fd)
+{
+	return faccessat(dir_fd, name, F_OK, 0) == 0 || errno != ENOENT;
+}
+
+bool collect_may_take_back(struct volume *v, struct blob_id id)
+{
+	struct blob_name name = blob_name_of(id);
+
+	if (v->staging->taken_back_ns == volume_totals(v).restored_ns)
+		return false;
+	return orphans_each_directory(v, stop_at_blob, name.text) != 0 || blob_exists(&v->staging->blobs, id);
 }
 
 /* Watches this node's blobs that have died since the last call. 1 if those are not known, else 0 or -errno. */
@@ -221,9 +233,10 @@ int volume_collect(struct volume *v)
 	if (!taken)
 		s->taken_back_ns = restored_ns;
 	bool is_sorted = orphans_are_sorted_out(v, restored_ns);
+	bool sees_all = !write_log_lacks_blobs(v);
 	int r = delete_dead(v, missed || !is_sorted);
 
 	if (!r && !is_sorted)
-		r = orphans_note_sorted_out(v, restored_ns);
+		r = !sees_all ? -EAGAIN : orphans_note_sorted_out(v, restored_ns);
 	return r ? r : taken;
 }

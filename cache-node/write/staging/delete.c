@@ -14,30 +14,72 @@
 #include "common/base/fd.h"
 #include "common/base/text.h"
 #include "common/dataset/dataset.h"
+#include "common/namespace/paths.h"
 
 #define SORTED_MARKER "complete"
 
-static _Atomic uint64_t counts[DELETION_REASONS];
+enum reason {
+	DELETE_UNACKNOWLEDGED,
+	DELETE_JOURNAL,
+	DELETE_MOVED,
+	DELETE_UNREFERENCED,
+	DELETE_DATASET,
+	DELETE_DISCARDED,
+	DELETE_FORWARDED,
+	DELETE_CHECKPOINTED,
+	REASONS
+};
 
-/* Opens or makes the directory for the orphans of one restore, on the disk of the staging directory @dir_fd. */
-static int open_orphans(int dir_fd, uint64_t dataset, int64_t restored_ns)
+struct proof_kind {
+	enum reason reason;
+	/* 0 if the file may go now. NULL: making the proof was the check. */
+	int (*check)(int dir_fd, const char *name, const struct proof *p);
+};
+
+static _Atomic uint64_t counts[REASONS];
+
+static bool is_segment(const char *name)
 {
-	char path[64];
+	return text_after(name, STAGING_LOG_PREFIX) != nullptr;
+}
 
-	(void)mkdirat(dir_fd, "../../" STAGING_ORPHANS, 0700); /* the open below reports a failure */
-	(void)snprintf(path, sizeof path, "../../" STAGING_ORPHANS "/%016" PRIx64 "-%" PRIx64, dataset,
-		       (uint64_t)restored_ns);
-	(void)mkdirat(dir_fd, path, 0700);
-	int fd = openat(dir_fd, path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+static bool is_blob(const char *name)
+{
+	return blob_parse_name(name, &(struct blob_id){});
+}
+
+/* ---- orphans ---- */
+
+struct orphans_path {
+	char text[80];
+};
+
+/* From a staging directory to the orphans of one time on its disk, or to the file @name among them. */
+static struct orphans_path orphans_path(uint64_t dataset, int64_t time_ns, const char *name)
+{
+	struct orphans_path p;
+
+	(void)snprintf(p.text, sizeof p.text, "../../" STAGING_ORPHANS "/%016" PRIx64 "-%" PRIx64 "%s",
+		       dataset, (uint64_t)time_ns, name);
+	return p;
+}
+
+/* Opens or makes that directory. */
+static int open_orphans(int dir_fd, uint64_t dataset, int64_t time_ns)
+{
+	const struct orphans_path path = orphans_path(dataset, time_ns, "");
+
+	if ((mkdirat(dir_fd, "../../" STAGING_ORPHANS, 0700) != 0 && errno != EEXIST) ||
+	    (mkdirat(dir_fd, path.text, 0700) != 0 && errno != EEXIST))
+		return -errno;
+	int fd = openat(dir_fd, path.text, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 
 	return fd < 0 ? -errno : fd;
 }
 
 bool restore_is_sorted(int dir_fd, uint64_t dataset, int64_t restored_ns)
 {
-	CLEANUP(fd_close) int fd = open_orphans(dir_fd, dataset, restored_ns);
-
-	return fd >= 0 && faccessat(fd, SORTED_MARKER, F_OK, 0) == 0;
+	return faccessat(dir_fd, orphans_path(dataset, restored_ns, "/" SORTED_MARKER).text, F_OK, 0) == 0;
 }
 
 int restore_mark_sorted(int dir_fd, uint64_t dataset, int64_t restored_ns)
@@ -72,63 +114,140 @@ static void copy_label(int dir_fd, int orphans_fd)
 		(void)fsetxattr(orphans_fd, STAGING_NAME_XATTR, label, (size_t)len, XATTR_CREATE);
 }
 
-static int keep_if_in_doubt(int dir_fd, const char *name, const struct deletion *why)
-{
-	struct blob_id id;
+/* ---- checks ---- */
 
-	if (!why->dataset)
+static int check_copy(int dir_fd, const char *name, const struct proof *p)
+{
+	CLEANUP(fd_close) int fd = openat(p->copy_fd, name, O_RDONLY | O_CLOEXEC);
+	struct stat original, copy;
+
+	if (fd < 0)
+		return errno == ENOENT ? -EPERM : -errno;
+	if (fstatat(dir_fd, name, &original, 0) != 0 || fstat(fd, &copy) != 0)
+		return -errno;
+	if (staging_is_same_place(dir_fd, p->copy_fd) || copy.st_size < original.st_size)
 		return -EPERM;
-	if (!why->restored_ns || !blob_parse_name(name, &id) ||
-	    restore_is_sorted(dir_fd, why->dataset, why->restored_ns))
-		return 0;
-	CLEANUP(fd_close) int fd = open_orphans(dir_fd, why->dataset, why->restored_ns);
+	return fdatasync(fd) != 0 || fsync(p->copy_fd) != 0 ? -errno : 0;
+}
+
+/* Its content may be durable only in a log so far. */
+static int link_as_orphan(int dir_fd, const char *name, const struct proof *p)
+{
+	CLEANUP(fd_close) int blob = openat(dir_fd, name, O_RDONLY | O_CLOEXEC);
+
+	if (blob < 0 || fdatasync(blob) != 0)
+		return -errno;
+	CLEANUP(fd_close) int fd = open_orphans(dir_fd, p->dataset, p->restored_ns);
 
 	if (fd < 0)
 		return fd;
 	copy_label(dir_fd, fd);
-	return linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST ? -errno : sync_orphans(fd);
+	if (linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST)
+		return errno == ENOENT ? -EIO : -errno; /* which must not pass for a blob that is gone */
+	return sync_orphans(fd);
 }
 
-static int check_evidence(int dir_fd, const char *name, const struct deletion *why)
+static int keep_if_forgotten(int dir_fd, const char *name, const struct proof *p)
 {
-	struct blob_id id;
-
-	switch (why->reason) {
-	case DELETE_JOURNAL:
-		return blob_parse_name(name, &id) ? -EPERM : 0;
-	case DELETE_CHECKPOINTED:
-		return text_after(name, STAGING_LOG_PREFIX) ? 0 : -EPERM;
-	case DELETE_MOVED:
-		return staging_is_same_place(dir_fd, why->copy_fd) ||
-				       faccessat(why->copy_fd, name, F_OK, 0) != 0
-			       ? -EPERM
-			       : 0;
-	case DELETE_FORWARDED:
-		return why->other_copies ? 0 : -EPERM;
-	case DELETE_UNREFERENCED:
-	case DELETE_DATASET:
-		return keep_if_in_doubt(dir_fd, name, why);
-	default:
+	if (!p->restored_ns || restore_is_sorted(dir_fd, p->dataset, p->restored_ns))
 		return 0;
-	}
+	return is_segment(name) ? -EPERM : is_blob(name) ? link_as_orphan(dir_fd, name, p) : 0;
 }
 
-int staging_delete(int dir_fd, const char *name, struct deletion why)
+static int check_is_segment(UNUSED int dir_fd, const char *name, UNUSED const struct proof *p)
 {
-	int r = check_evidence(dir_fd, name, &why);
+	return is_segment(name) ? 0 : -EPERM;
+}
 
-	if (r || unlinkat(dir_fd, name, 0) != 0)
-		return r ? r : -errno;
-	counts[why.reason]++;
+/* ---- proofs ---- */
+
+struct proof proof_of_draft(void)
+{
+	static const struct proof_kind kind = {DELETE_UNACKNOWLEDGED, nullptr};
+
+	return (struct proof){.kind = &kind};
+}
+
+struct proof proof_of_copy(int copy_fd)
+{
+	static const struct proof_kind kind = {DELETE_MOVED, check_copy};
+
+	return (struct proof){.kind = &kind, .copy_fd = copy_fd};
+}
+
+struct proof proof_of_holders(char *const *holders, size_t count, const char *own_node)
+{
+	static const struct proof_kind kind = {DELETE_FORWARDED, nullptr};
+
+	return (struct proof){.kind = count && !names_contain(holders, count, own_node) ? &kind : nullptr};
+}
+
+struct proof proof_of_release(uint64_t dataset, const NsBlob *record, int64_t restored_ns)
+{
+	static const struct proof_kind kind = {DELETE_UNREFERENCED, keep_if_forgotten};
+
+	return (struct proof){.kind = dataset && (!record || record->spill) ? &kind : nullptr,
+			      .dataset = dataset,
+			      .restored_ns = restored_ns};
+}
+
+struct proof proof_of_deleted_dataset(uint64_t dataset, int64_t restored_ns)
+{
+	static const struct proof_kind kind = {DELETE_DATASET, keep_if_forgotten};
+
+	return (struct proof){
+		.kind = dataset ? &kind : nullptr, .dataset = dataset, .restored_ns = restored_ns};
+}
+
+struct proof proof_of_checkpoint(int written, int synced)
+{
+	static const struct proof_kind kind = {DELETE_CHECKPOINTED, check_is_segment};
+
+	return (struct proof){.kind = !written && !synced ? &kind : nullptr};
+}
+
+struct proof proof_of_discard(void)
+{
+	static const struct proof_kind kind = {DELETE_DISCARDED, nullptr};
+
+	return (struct proof){.kind = &kind};
+}
+
+struct proof proof_of_orphan(uint64_t dataset, int64_t time_ns)
+{
+	static const struct proof_kind kind = {DELETE_MOVED, link_as_orphan};
+
+	return (struct proof){.kind = &kind, .dataset = dataset, .restored_ns = time_ns};
+}
+
+/* ---- the gate ---- */
+
+static int unlink_for(int dir_fd, const char *name, enum reason reason)
+{
+	if (unlinkat(dir_fd, name, 0) != 0)
+		return -errno;
+	counts[reason]++;
 	return 0;
+}
+
+int staging_delete(int dir_fd, const char *name, struct proof proof)
+{
+	int r = !proof.kind ? -EPERM : proof.kind->check ? proof.kind->check(dir_fd, name, &proof) : 0;
+
+	return r ? r : unlink_for(dir_fd, name, proof.kind->reason);
+}
+
+int staging_delete_record(int dir_fd, const char *name)
+{
+	return is_blob(name) || is_segment(name) ? -EPERM : unlink_for(dir_fd, name, DELETE_JOURNAL);
 }
 
 void volumes_count_deletions(volumes_count_fn *visit, void *ctx)
 {
-	static const char *const names[DELETION_REASONS] = {"unacknowledged", "journal",         "moved",
-							    "unreferenced",   "dataset_deleted", "discarded",
-							    "forwarded",      "checkpointed"};
+	static const char *const names[REASONS] = {"unacknowledged", "journal",         "moved",
+						   "unreferenced",   "dataset_deleted", "discarded",
+						   "forwarded",      "checkpointed"};
 
-	for (size_t i = 0; i < DELETION_REASONS; i++)
+	for (size_t i = 0; i < REASONS; i++)
 		visit(ctx, names[i], counts[i]);
 }

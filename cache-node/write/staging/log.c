@@ -25,7 +25,8 @@
 struct segment {
 	uint64_t generation; /* its name */
 	int64_t written_ns;
-	bool is_suspect; /* the files of its blobs may differ from what the kernel shows of them */
+	bool is_suspect;  /* the files of its blobs may differ from what the kernel shows of them */
+	bool lacks_blobs; /* one of those files could not be written at the start */
 };
 
 /* A position is LOG_SEGMENT_BYTES times the number of a segment, plus an offset. */
@@ -154,8 +155,7 @@ static int begin_segment(struct volume *v)
 	if (!r && (fsync(fd) != 0 || fsync(v->records_fd) != 0))
 		r = -errno;
 	if (r || (r = add_segment(v, (struct segment){.generation = generation})) != 0) {
-		(void)staging_delete(v->records_fd, name.text,
-				     (struct deletion){.reason = DELETE_UNACKNOWLEDGED});
+		(void)staging_delete(v->records_fd, name.text, proof_of_draft());
 		return r;
 	}
 	(void)fd_close(l->fd);
@@ -244,31 +244,37 @@ int write_log_decode(struct slice bytes, log_visit_fn *visit, void *ctx)
 	return r;
 }
 
-/* If the segment is lost, it visits NULL, and *@ret_loss says why. */
-static int read_segment_in(int dir_fd, uint64_t generation, log_visit_fn *visit, void *ctx, int *ret_loss)
+/* It visits NULL for a segment that someone has removed. */
+static int visit_segment(struct slice bytes, uint64_t generation, log_visit_fn *visit, void *ctx)
 {
-	CLEANUP(free_str) char *bytes = NULL;
 	struct slice record;
-	size_t len = 0;
-	int r = fd_read_file(dir_fd, name_of(generation).text, LOG_SEGMENT_BYTES, &bytes, &len);
+	int r = bytes.p ? 0 : visit(ctx, NULL, bytes);
 
-	*ret_loss = r == -EIO || r == -EFBIG || r == -ENOENT || r == -EUCLEAN ? r : 0;
-	if (*ret_loss)
-		return visit(ctx, NULL, (struct slice){0});
-	for (size_t offset = 0;
-	     !r && log_next_record(generation, (struct slice){bytes, len}, &offset, &record);)
+	for (size_t offset = 0; !r && log_next_record(generation, bytes, &offset, &record);)
 		r = write_log_decode(record, visit, ctx);
 	return r;
 }
 
+static int fail_to_read(struct volume *v, uint64_t generation, int error)
+{
+	struct err err = {0};
+
+	(void)err_set(&err, error,
+		      "staging/%016" PRIx64
+		      "/%s: %s. If that lasts, moving the file away gives up its changes",
+		      v->channel->dataset, name_of(generation).text, err_text(error));
+	(void)volume_fail(v, "cannot read the log of staged data", err.text);
+	return error;
+}
+
 static int read_segment(struct volume *v, const struct segment *s, log_visit_fn *visit, void *ctx)
 {
-	int loss;
-	int r = read_segment_in(v->records_fd, s->generation, visit, ctx, &loss);
+	CLEANUP(free_str) char *bytes = NULL;
+	size_t len = 0;
+	int r = fd_read_file(v->records_fd, name_of(s->generation).text, LOG_SEGMENT_BYTES, &bytes, &len);
 
-	if (loss)
-		(void)volume_fail(v, "cannot read the log of staged data", err_text(loss));
-	return r;
+	return r && r != -ENOENT ? fail_to_read(v, s->generation, r)
+				 : visit_segment((struct slice){bytes, len}, s->generation, visit, ctx);
 }
 
 int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *visit, void *ctx)
@@ -294,7 +300,7 @@ static int write_blob_file(struct staging *s, const NsLogRecord *record, bool re
 
 static int put_blob(struct volume *v, const NsLogRecord *record, bool replaces)
 {
-	if (!record || !record->blob) /* repair and scrubbing find the blobs of an unreadable segment */
+	if (!record || !record->blob) /* repair and scrubbing find the blobs of a missing segment */
 		return 0;
 	int r = write_blob_file(volume_blobs(v), record, replaces);
 
@@ -309,10 +315,34 @@ int write_log_put_blob(struct volume *v, const NsLogRecord *record)
 	return record->data.len > staging_room(volume_blobs(v)) ? -ENOSPC : put_blob(v, record, false);
 }
 
-static int restore_blob(void *volume, const NsLogRecord *record, UNUSED struct slice bytes)
+int write_log_restore_blob(struct volume *v, const NsLogRecord *record)
 {
-	(void)put_blob(volume, record, false); /* the checkpoint tries again */
+	return put_blob(v, record, false);
+}
+
+struct adoption {
+	struct volume *volume;
+	struct segment segment;
+};
+
+/* A full disk must not keep the volume from opening. The checkpoint tries again. */
+static int restore_blob(void *adoption, const NsLogRecord *record, UNUSED struct slice bytes)
+{
+	struct adoption *a = adoption;
+
+	a->segment.lacks_blobs |= put_blob(a->volume, record, false) != 0;
 	return 0;
+}
+
+bool write_log_lacks_blobs(struct volume *v)
+{
+	struct write_log *l = v->staging->log;
+
+	LOCK_GUARD(&l->lock);
+	for (size_t i = 0; i < l->count; i++)
+		if (l->segments[i].lacks_blobs)
+			return true;
+	return false;
 }
 
 static int rewrite_blob(void *volume, const NsLogRecord *record, UNUSED struct slice bytes)
@@ -328,11 +358,15 @@ static int unpack_blob(void *staging, const NsLogRecord *record, UNUSED struct s
 int write_log_unpack_segment(void *staging, const char *name)
 {
 	const struct staging *s = staging;
+	CLEANUP(free_str) char *bytes = NULL;
 	uint64_t generation;
+	size_t len = 0;
 
-	return parse_name(name, &generation)
-		       ? read_segment_in(s->dir_fd, generation, unpack_blob, staging, &(int){0})
-		       : 0;
+	if (!parse_name(name, &generation))
+		return 0;
+	int r = fd_read_file(s->dir_fd, name, LOG_SEGMENT_BYTES, &bytes, &len);
+
+	return r ? r : visit_segment((struct slice){bytes, len}, generation, unpack_blob, staging);
 }
 
 /* ---- checkpoints ---- */
@@ -379,14 +413,13 @@ static int sync_blobs(struct volume *v)
 	return r;
 }
 
-static int delete_oldest(struct volume *v)
+static int delete_oldest(struct volume *v, struct proof proof)
 {
 	struct write_log *l = v->staging->log;
 	struct segment s;
 
 	CHECK(get_segment(l, l->first, &s));
-	int r = staging_delete(v->records_fd, name_of(s.generation).text,
-			       (struct deletion){.reason = DELETE_CHECKPOINTED});
+	int r = staging_delete(v->records_fd, name_of(s.generation).text, proof);
 	if (r && r != -ENOENT)
 		return r;
 
@@ -404,14 +437,14 @@ int write_log_checkpoint(struct volume *v)
 	struct write_log *l = v->staging->log;
 	size_t count = count_retiring(v);
 	struct segment s;
-	int r = 0;
+	int written = 0;
 
-	for (size_t i = 0; !r && i < count && get_segment(l, l->first + i, &s); i++)
-		r = s.is_suspect ? read_segment(v, &s, rewrite_blob, v) : 0;
-	if (!r && count)
-		r = sync_blobs(v);
+	for (size_t i = 0; !written && i < count && get_segment(l, l->first + i, &s); i++)
+		written = s.is_suspect ? read_segment(v, &s, rewrite_blob, v) : 0;
+	int synced = !written && count ? sync_blobs(v) : 0, r = written ? written : synced;
+
 	while (!r && count-- && !v->stopping) /* a volume that stops gives up its pins */
-		r = delete_oldest(v);
+		r = delete_oldest(v, proof_of_checkpoint(written, synced));
 	if (!l->has_segments) {
 		spares_drop(volume_blobs(v));
 		(void)fd_close(atomic_exchange(&l->spare_fd, -1));
@@ -444,13 +477,14 @@ int write_log_make_spares(struct volume *v)
 static int adopt_segment(void *volume, const char *name)
 {
 	struct volume *v = volume;
-	struct segment s = {.is_suspect = true};
+	struct adoption a = {v, {.is_suspect = true}};
 
-	if (!parse_name(name, &s.generation))
+	if (!parse_name(name, &a.segment.generation))
 		return 0;
 	CLEANUP(fd_close) int fd = openat(v->records_fd, name, O_RDONLY | O_CLOEXEC);
-	int r = fd < 0 || fdatasync(fd) != 0 ? -errno : read_segment(v, &s, restore_blob, v);
-	return r ? r : add_segment(v, s);
+	int r = fd < 0 || fdatasync(fd) != 0 ? fail_to_read(v, a.segment.generation, -errno)
+					     : read_segment(v, &a.segment, restore_blob, &a);
+	return r ? r : add_segment(v, a.segment);
 }
 
 int write_log_open(struct volume *v)

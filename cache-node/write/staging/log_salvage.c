@@ -8,7 +8,6 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "cache-node/write/orphans.h"
 #include "cache-node/write/staging/private.h"
 #include "common/base/fd.h"
 #include "common/base/text.h"
@@ -41,55 +40,89 @@ bool write_log_is_left(struct volumes *all, uint64_t dataset, int64_t unsorted_s
 	return false;
 }
 
-static int delete_segment(void *staging, const char *name)
+struct sweep {
+	struct staging staging;
+	struct proof proof;
+};
+
+static int delete_segment(void *sweep, const char *name)
 {
-	const struct staging *s = staging;
-	int r = stop_at_segment(nullptr, name)
-			? staging_delete(s->dir_fd, name, (struct deletion){.reason = DELETE_DISCARDED})
-			: 0;
+	const struct sweep *s = sweep;
+	int r = stop_at_segment(nullptr, name) ? staging_delete(s->staging.dir_fd, name, s->proof) : 0;
 
 	return r == -ENOENT ? 0 : r;
 }
 
-/* The lock keeps a volume from opening meanwhile. */
-static int visit_main_directory(struct volumes *all, uint64_t dataset,
-				int (*visit)(void *staging, const char *name))
+static int unpack(struct sweep *s)
 {
-	struct staging s;
+	return staging_each_name(s->staging.dir_fd, write_log_unpack_segment, &s->staging);
+}
 
+static int discard(struct sweep *s)
+{
+	s->proof = proof_of_discard();
+	return staging_each_name(s->staging.dir_fd, delete_segment, s);
+}
+
+static int sync_places(const struct staging *s)
+{
+	for (size_t place = 0; place <= s->other_count; place++)
+		if (staging_place_fd(s, place) >= 0 && syncfs(staging_place_fd(s, place)) != 0)
+			return -errno;
+	return 0;
+}
+
+static int retire(struct sweep *s)
+{
+	int written = unpack(s), synced = written ? 0 : sync_places(&s->staging);
+
+	s->proof = proof_of_checkpoint(written, synced);
+	int r = staging_each_name(s->staging.dir_fd, delete_segment, s);
+
+	return written ? written : synced ? synced : r;
+}
+
+/* Keeps the dataset's volume from opening until the next call, which has the @dataset 0. False if it is open. */
+static bool set_salvaging(struct volumes *all, uint64_t dataset)
+{
 	LOCK_GUARD(&all->lock);
-	int r = volumes_find(all, dataset) ? -EBUSY
-					   : staging_open(&s, all->config.disk_fd, dataset, all->space);
-	if (r)
-		return r;
-	r = staging_each_name(s.dir_fd, visit, &s);
-	staging_close(&s);
+	bool is_free = !dataset || !volumes_find(all, dataset);
+
+	all->salvaging = is_free ? dataset : 0;
+	(void)pthread_cond_broadcast(&all->closed);
+	return is_free;
+}
+
+static int work_on_log(struct volumes *all, uint64_t dataset, int (*work)(struct sweep *s))
+{
+	struct sweep s = {};
+
+	LOCK_GUARD(&all->salvage_lock);
+	if (!set_salvaging(all, dataset))
+		return -EBUSY;
+	int r = staging_open(&s.staging, all->config.disk_fd, dataset, all->space);
+
+	if (!r) {
+		r = work(&s);
+		staging_close(&s.staging);
+	}
 	for (size_t place = 0; place <= all->space->layout.other_count; place++)
 		staging_remove_if_empty(volumes_place_fd(all, place), dataset);
+	(void)set_salvaging(all, 0);
 	return r;
 }
 
 int write_log_salvage(struct volumes *all, uint64_t dataset)
 {
-	return visit_main_directory(all, dataset, write_log_unpack_segment);
+	return work_on_log(all, dataset, unpack);
 }
 
 int write_log_discard(struct volumes *all, uint64_t dataset)
 {
-	return visit_main_directory(all, dataset, delete_segment);
+	return work_on_log(all, dataset, discard);
 }
 
 int write_log_retire(struct volumes *all, uint64_t dataset)
 {
-	int r = write_log_salvage(all, dataset);
-
-	for (size_t place = 0; !r && place <= all->space->layout.other_count; place++) {
-		CLEANUP(fd_close) int fd = open_directory(all, place, dataset);
-
-		if (fd >= 0 && syncfs(fd) != 0)
-			r = -errno;
-		else if (orphans_error_is_transient(fd))
-			r = fd;
-	}
-	return r ? r : write_log_discard(all, dataset);
+	return work_on_log(all, dataset, retire);
 }

@@ -53,7 +53,8 @@ bool orphans_are_sorted_out(struct volume *v, int64_t restored_ns)
 		int fd = staging_place_fd(&v->staging->blobs, place);
 		if (fd >= 0 && restore_is_sorted(fd, v->channel->dataset, restored_ns))
 			any_marked = true;
-		else if (fd >= 0 && v->staging->blobs.place_bytes[place])
+		else if (fd >= 0 && (v->staging->blobs.place_bytes[place] ||
+				     staging_each_name(fd, staging_stop_at_blob, NULL) != 0))
 			return false;
 	}
 	return any_marked && mark_disks(v, restored_ns) == 0;
@@ -88,7 +89,10 @@ int orphans_each_directory(struct volume *v, int (*visit)(void *ctx, size_t plac
 		CLEANUP(fd_close)
 		int fd = staging_fd < 0 ? -1 : openat(staging_fd, "../../" STAGING_ORPHANS, OPEN_DIRECTORY);
 		w.top_fd = fd;
-		r = fd < 0 ? 0 : staging_each_name(fd, visit_directory, &w);
+		if (fd >= 0)
+			r = staging_each_name(fd, visit_directory, &w);
+		else if (staging_fd >= 0 && errno != ENOENT)
+			r = -errno;
 	}
 	return r;
 }
@@ -574,8 +578,7 @@ static int discard(const struct search *s, const char *id)
 	for (const struct orphan_blob *b = s->blobs; b < s->blobs + s->count; b++) {
 		if (!is_selected(s, b, id))
 			continue;
-		int r = staging_delete(b->dir_fd, blob_name_of(b->id).text,
-				       (struct deletion){.reason = DELETE_DISCARDED});
+		int r = staging_delete(b->dir_fd, blob_name_of(b->id).text, proof_of_discard());
 
 		if (r && r != -ENOENT)
 			return r;

@@ -79,9 +79,9 @@ struct volume_staging {
 	int64_t sampled_ns;
 	int64_t scrubbed_ns; /* by the wall clock; only for JOB_SCRUB */
 
-	/* Only for JOB_COLLECT */
-	int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans */
-	NsReply *garbage;      /* owned; has the position in the leader's log of dead blobs */
+	/* Only JOB_COLLECT changes these */
+	_Atomic int64_t taken_back_ns; /* the restore whose blobs it has taken back from the orphans */
+	NsReply *garbage;              /* owned; has the position in the leader's log of dead blobs */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct blob_queue watched, damaged, transit, surplus;
@@ -166,6 +166,9 @@ bool surplus_is_unlisted(const struct volume *v, const NsBlob *record);
 MUST_CHECK int repair_each_held(struct volume *v, int (*visit)(void *ctx, const NsBlob *b), void *ctx);
 /* Whether this node takes a second copy of @bytes. */
 bool second_copy_fits(struct volume *v, uint64_t bytes);
+
+/* Whether the last restore may yet bring this blob back from the orphans. */
+bool collect_may_take_back(struct volume *v, struct blob_id id);
 
 /* See collect_begin_transit(). */
 bool collect_is_in_transit(struct volume *v, struct blob_id id);

@@ -452,8 +452,10 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 	if (!r && x->length == 1 && volume_evicts(v) && !v->staging->evictor.is_verified &&
 	    !blob_has_survived(&v->staging->blobs, x->blob, v->all->boot))
 		r = -ERR_CORRUPT;
-	if (!r || r == -ENOENT)
-		return r ? PEER_MISS : PEER_OK;
+	if (r == -ENOENT) /* an upload gives up a file of which no holder has a copy */
+		return collect_may_take_back(v, x->blob) ? PEER_UNREADABLE : PEER_MISS;
+	if (!r)
+		return PEER_OK;
 	(void)volume_fail(v, "cannot read staged data", err_text(r));
 	repair_note_damage(v, x->blob);
 	if (orphans_error_is_transient(r)) /* the disk is not at fault */
@@ -699,8 +701,14 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, whole, buffer))
 		return 0;
 	for (;;) {
-		int r = read_from_holders(v, holder, x, whole, buffer, false);
+		/* An upload waits for a disk that fails, since it may give the file up. A program is told. */
+		bool is_final = volume_current_waiter() && !volume_evicts(v) &&
+				clock_mono_ns() - w.began_ns > 2 * NS_PER_S;
+		int r = read_from_holders(v, holder, x, whole, buffer, is_final);
 
+		if (r == -ENODATA && is_final)
+			return volume_fail(v, "cannot read staged data",
+					   "no node that has it can read it; see larder lost");
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
 		int64_t patience_ns = r == -EHOSTUNREACH ? STALL_TIMEOUT_NS : NS_PER_S;
 		if (volume_evicts(v))

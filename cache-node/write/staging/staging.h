@@ -237,11 +237,16 @@ void write_log_unpin(struct volume *v, struct log_pin *pin);
 
 /* Borrows a record and its encoding. Returns 0 to go on, or -errno. */
 typedef int log_visit_fn(void *ctx, const NsLogRecord *record, struct slice bytes);
-/* Visit one encoded record; all intact ones that @from keeps, and NULL for each unreadable segment. */
+/* Visit one encoded record; all intact ones that @from keeps, and NULL for each segment that is missing. One that cannot be
+ * read ends that with its error. */
 MUST_CHECK int write_log_decode(struct slice bytes, log_visit_fn *visit, void *ctx);
 MUST_CHECK int write_log_each(struct volume *v, const struct log_pin *from, log_visit_fn *visit, void *ctx);
 /* Writes the file for the blob of another node's record. */
 MUST_CHECK int write_log_put_blob(struct volume *v, const NsLogRecord *record);
+/* The same for a record of this node's log, whatever room there is. */
+[[nodiscard]] int write_log_restore_blob(struct volume *v, const NsLogRecord *record);
+/* Whether a blob in the log may have no file, because writing that has failed. */
+bool write_log_lacks_blobs(struct volume *v);
 /* JOB_CHECKPOINT, which is wanted while it has segments. */
 int write_log_checkpoint(struct volume *v);
 bool write_log_has_segments(const struct volume *v);

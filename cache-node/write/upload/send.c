@@ -170,7 +170,7 @@ static int transfer(const struct send_request *q, struct source_object *ret, str
 	q->content->has_spills = stored->originals != NULL;
 	if (n->whole && n->size)
 		return copy_or_upload(q, &a.attributes, ret, err);
-	if (stored->bytes <= n->size / 2 && q->change && !q->change->claimed_version)
+	if (stored->bytes <= n->size / 2 && q->change && !ns_claimed_content(q->change))
 		r = stream_complete(q->content, q->change, q->condition, ret, err);
 	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE
 		       ? upload(q, &stored->reuse, &a.attributes, ret, err)

@@ -17,8 +17,6 @@
 #include "common/message.h"
 #include "common/source/link_object.h"
 
-#define TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* scope, inode, version, start time */
-
 #define RESENT_BYTES_MAX   (UINT64_C(1) << 20)
 #define SMALL_UPLOAD_BYTES (UINT64_C(1) << 20) /* up to which round trips decide the time */
 #define EQUAL_FAILURES_MAX 3u                  /* after which an unexplained response is a refusal */
@@ -66,13 +64,6 @@ int upload_refusal_code(int code)
 		       : -EIO;
 }
 
-/* Copies keep an object's metadata, so a tag is valid only in its dataset and at its path. A restore makes all earlier tags
- * foreign, because the uploads that followed the backup are not those of the changes in it. */
-static uint64_t tag_scope(const struct volume *v, const char *path, int64_t restored_ns)
-{
-	return v->channel->dataset ^ crc32c(0, path, strlen(path)) ^ (uint64_t)restored_ns;
-}
-
 bool upload_tag_cluster(const char *tag, uint32_t *ret)
 {
 	char *end;
@@ -84,8 +75,8 @@ bool upload_tag_cluster(const char *tag, uint32_t *ret)
 
 void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1])
 {
-	(void)snprintf(ret, SOURCE_TAG_MAX + 1, TAG_FORMAT,
-		       tag_scope(v, reply->path, reply->totals->restored_ns), reply->inode->id, version,
+	(void)snprintf(ret, SOURCE_TAG_MAX + 1, UPLOAD_TAG_FORMAT,
+		       store_tag_scope(v, reply->path, reply->totals->restored_ns), reply->inode->id, version,
 		       (uint64_t)reply->totals->clock_ns);
 }
 
@@ -111,8 +102,9 @@ static bool is_unrecorded_upload(struct upload *u, const struct source_object *o
 {
 	uint64_t scope, began_ns;
 
-	return sscanf(o->tag, TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) == 4 &&
-	       scope == tag_scope(u->volume, u->change->path, u->restored_ns) &&
+	return sscanf(o->tag, UPLOAD_TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) ==
+		       4 &&
+	       scope == store_tag_scope(u->volume, u->change->path, u->restored_ns) &&
 	       (int64_t)began_ns >= u->change->settled_ns;
 }
 
@@ -120,8 +112,8 @@ static bool has_own_tag(const struct upload *u, const struct source_object *o)
 {
 	uint64_t scope, inode, version, began_ns;
 
-	return sscanf(o->tag, TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 &&
-	       (inode == u->change->inode || scope == tag_scope(u->volume, u->change->path, 0)) &&
+	return sscanf(o->tag, UPLOAD_TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 &&
+	       (inode == u->change->inode || scope == store_tag_scope(u->volume, u->change->path, 0)) &&
 	       (int64_t)began_ns >= u->change->since_ns;
 }
 
@@ -142,8 +134,11 @@ static int inspect(struct upload *u, bool refused)
 		return err_set(&u->err, -EAGAIN, "the store refused a condition that holds");
 	u->finish.outcome = NS_OUTCOME(FOUND);
 	u->found_own_object = !absent && has_own_tag(u, &found);
-	if (!absent)
+	if (!absent) {
 		report_object(u, &found);
+		u->uploaded.upload_ns =
+			store_upload_ns(u->volume, u->change->path, u->restored_ns, found.tag);
+	}
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
 		u->finish.outcome = refused || !expected ? NS_OUTCOME(CONFLICT) : NS_OUTCOME(UNCHANGED);
 	if (!absent && found.type == SOURCE_TYPE_DIR)
@@ -156,7 +151,7 @@ static int inspect(struct upload *u, bool refused)
 /* The inode that has what is to be sent. */
 static uint64_t content_inode(const NsChange *c)
 {
-	return c->claimed_version && c->action == NS_ACTION(PUT) ? c->claimed_version : c->inode;
+	return ns_claimed_content(c) && c->action == NS_ACTION(PUT) ? ns_claimed_content(c) : c->inode;
 }
 
 /* Whether a read failed only because the file was written, uploaded or deleted meanwhile. */
@@ -237,6 +232,9 @@ static int send_file(struct upload *u)
 	if (r)
 		return r;
 	report_object(u, &stored);
+	if (n->size <=
+	    SOURCE_PART_BYTES) /* a larger one may have completed an earlier upload, with that one's tag */
+		u->uploaded.upload_ns = store_upload_ns(u->volume, u->change->path, u->restored_ns, tag);
 	if (!u->content->sent_old_rights)
 		report_attributes(u, n);
 	return 0;
@@ -335,9 +333,9 @@ static int put(struct upload *u)
 		return put_link(u);
 	if (r)
 		return r;
-	if (u->change->claimed_version) /* the namespace knows an upload by its file */
+	if (ns_claimed_content(u->change)) /* the namespace knows an upload by its file */
 		u->content->reply->inode->id = u->change->inode;
-	if (u->change->claimed_version || !is_outdated(u->change, u->content->reply)) {
+	if (ns_claimed_content(u->change) || !is_outdated(u->change, u->content->reply)) {
 		probe_to_keep_etag(u);
 		return send_file(u);
 	}

@@ -20,6 +20,7 @@ enum release_reason {
 	RELEASE_RESTORED,       /* it comes from a backup, and the store takes precedence */
 	RELEASE_MULTIPART,      /* a multipart upload, or one of its parts */
 	RELEASE_SPLIT,          /* a conflict copy whose data a new file has */
+	RELEASE_KEPT, /* what a kill has set aside, once its path is deleted, or it is replaced or has expired */
 };
 
 enum modification { MODIFY_EDIT, MODIFY_REWRITE, MODIFY_CLOSE, MODIFY_MOVE, MODIFY_UNLINK };
@@ -228,6 +229,9 @@ void change_note_replaceable(struct txn *t, char *path, const NsInode *n);
 /* A rename has replaced the file of @superseded, which may be NULL. */
 void change_inherit_age(struct txn *t, const NsChange *superseded);
 
+/* Has @object deleted, which a late upload has put at a path without a file. */
+void change_record_late_upload(struct txn *t, NsObject *object);
+
 /* Has the marker at @path deleted, even if its directory exists by then. */
 void change_record_marker_deletion(struct txn *t, const char *path);
 
@@ -290,6 +294,9 @@ void cut_release(struct txn *t, NsChange *c);
 bool cut_has_versions_in(struct txn *t, const char *path);
 
 /* ---- marker_table.c ---- */
+
+/* The nearest marker of a directory above @path, or NULL. */
+NsMarker *marker_above(struct txn *t, const char *path);
 
 /* Whether @directory or one below it has a marker. */
 bool marker_exists_within(struct txn *t, const char *directory);
@@ -402,6 +409,34 @@ bool database_keeps_change(struct txn *t, const NsChange *c);
 
 /* If @step deletes a log, the change of its database if that is lost; otherwise NULL. */
 const NsChange *database_lost_before(struct txn *t, const NsChange *step);
+
+/* The path of the existing database whose log @path is; otherwise, and before format 7, NULL. */
+const char *database_of_log(struct txn *t, const char *path);
+
+struct database_changes {
+	NsChange *items[4];
+	size_t count;
+};
+
+/* If @path is an existing database or its log, and a log has a change: those of the logs, and then any of the database. */
+struct database_changes database_changes_of(struct txn *t, const char *path);
+
+/* ---- joint_claims.c ---- */
+
+/* Takes the due change @c through all steps before its claim. If it is not ready, that saves or drops it. */
+typedef bool change_preparer(struct txn *t, NsChange *c);
+
+/* Handles the ready change @c if it cannot be claimed by itself: claims it with its partners, or has it wait. */
+bool joint_claim(struct txn *t, NsChange *c, change_preparer *prepare);
+
+/* Handles the due change @c if its claim is withheld and still holds: hands that out, or has it wait. */
+bool joint_continue(struct txn *t, NsChange *c);
+
+/* Follows the result of the attempt @c, before that is recorded. The caller saves @c. */
+void joint_note_result(struct txn *t, NsChange *c);
+
+/* Whether @c was claimed by itself, and the present content of its file @n may be from the middle of a transaction. */
+bool joint_is_needed(struct txn *t, const NsChange *c, const NsInode *n);
 
 /* ---- plan.c ---- */
 

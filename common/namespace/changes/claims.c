@@ -32,7 +32,8 @@ void claim_note_probe(struct txn *t)
 static void add_content(struct txn *t, const NsChange *c)
 {
 	if (!sender_has(t, NS_CLAIM_CONTENTS) || !txn_has(t, NS_CLAIM_CONTENTS) ||
-	    c->action != NS_ACTION(PUT) || c->claimed_version || c->probe || c->bytes > SMALL_FILE_BYTES)
+	    c->action != NS_ACTION(PUT) || c->claimed_version || c->joint || c->probe ||
+	    c->bytes > SMALL_FILE_BYTES)
 		return;
 	NsInode *n = inode_get(t, c->inode);
 	const struct extents e = content_get(t, n);
@@ -49,14 +50,22 @@ static void add_content(struct txn *t, const NsChange *c)
 		t->reply.contents[t->reply.n_contents++] = content;
 }
 
-void change_claim(struct txn *t, NsChange *c)
+void change_hand_out(struct txn *t, NsChange *c)
+{
+	c->node = t->q->node;
+	c->due_ns = t->now + NS_LEASE_NS;
+	t->reply.changes[t->reply.n_changes++] = c;
+	add_content(t, c);
+	change_save(t, c);
+}
+
+void change_begin_claim(struct txn *t, NsChange *c)
 {
 	const NsInode *n = t->totals->bases && !c->sealed ? change_target(t, c) : NULL;
 	const NsInode *base = base_pending(t, c, n);
 
 	(void)txn_expect(t, !c->claimed_ns, "a change is claimed twice");
-	c->node = t->q->node;
-	c->due_ns = t->now + NS_LEASE_NS;
+	c->joint = nullptr;
 	c->claimed_ns = t->now;
 	c->claimed_version = c->sealed ? c->sealed->inode : base ? base->id : 0;
 	if (c->action == NS_ACTION(PUT) && !c->sent_as_of_ns && txn_has(t, NS_DATED_UPLOADS))
@@ -76,9 +85,12 @@ void change_claim(struct txn *t, NsChange *c)
 	c->probe = includes_probe(t, c);
 	if (!c->claimed_version && !c->kept)
 		move_plan(t, c);
-	t->reply.changes[t->reply.n_changes++] = c;
-	add_content(t, c);
-	change_save(t, c);
+}
+
+void change_claim(struct txn *t, NsChange *c)
+{
+	change_begin_claim(t, c);
+	change_hand_out(t, c);
 }
 
 NsInode *change_note_missing_writer(struct txn *t, NsChange *c)

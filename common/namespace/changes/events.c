@@ -11,7 +11,7 @@
 /* Keeps what ordering and undoing need to know of a modification. */
 static void note_modification(struct txn *t, NsChange *c, const NsInode *before, bool has_data, bool has_base)
 {
-	if (before && !has_data && change_is_unmodified(c, before)) {
+	if (before && before->id && !has_data && change_is_unmodified(c, before)) {
 		c->former = txn_alloc(t, sizeof *c->former);
 		*c->former = *before;
 		c->former->name = NULL;
@@ -255,6 +255,11 @@ void change_inherit_age(struct txn *t, const NsChange *superseded)
 		c->first_closed_ns = MIN(c->first_closed_ns, superseded->first_closed_ns);
 	change_save(t, c);
 	change_wake(t, c->path, c->due_ns);
+}
+
+void change_record_late_upload(struct txn *t, NsObject *object)
+{
+	record(t, object->path, &(NsInode){NS_INIT(inode), .object = object}, NULL, 0);
 }
 
 void change_record_marker_deletion(struct txn *t, const char *path)

@@ -230,6 +230,8 @@ NsChange *order_blocker(struct txn *t, const NsChange *c)
 {
 	const NsChange step = cut_next_step(c);
 
+	if (c == t->unordered)
+		return NULL;
 	if (c->forced || path_ends_with(c->path, "/") || (!step.removed && !step.commit && !c->object))
 		return NULL;
 	if (step.removed)

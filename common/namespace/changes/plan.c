@@ -218,8 +218,11 @@ static struct dependency dependency_of(struct txn *t, const NsChange *c, const N
 		return outer ? (struct dependency){outer, NS_WAIT(FOR_STRUCTURE)}
 			     : (struct dependency){marker_awaited(t, c), NS_WAIT(FOR_CONTENTS)};
 	}
-	NsChange *on = change_of_user(t, c, target);
+	NsChange *on = c->wait == NS_WAIT(FOR_PARTNER) ? change_find(t, c->waits_for) : nullptr;
 
+	if (on)
+		return (struct dependency){on, NS_WAIT(FOR_PARTNER)};
+	on = change_of_user(t, c, target);
 	if (on)
 		return (struct dependency){on, NS_WAIT(FOR_READER)};
 	on = target ? unless_after_round(t, c, plan_change_in_the_way(t, c->path)) : change_inside(t, c);
@@ -275,8 +278,11 @@ static struct chain follow(struct txn *t, NsChange *start, struct dependency nex
 		if (chain.is_cycle)
 			break;
 		const NsInode *target = change_next_target(t, c);
-		if (c->claimed_ns || c->blocked || *c->moves_to || needs_no_turn(plan_action(t, c, target)) ||
-		    plan_is_held(t, c, target) || !(next = dependency_of(t, c, target)).on) {
+		bool is_free_partner = next.reason == NS_WAIT(FOR_PARTNER) && !*c->waits_for;
+
+		if (is_free_partner || c->claimed_ns || c->blocked || *c->moves_to ||
+		    needs_no_turn(plan_action(t, c, target)) || plan_is_held(t, c, target) ||
+		    !(next = dependency_of(t, c, target)).on) {
 			chain.end = c;
 			break;
 		}
@@ -297,6 +303,11 @@ NsChange *plan_last_awaited(struct txn *t, NsChange *c)
 					? delegation_placeholder_above(t, end->path)
 					: NULL;
 	return placeholder ? placeholder : end;
+}
+
+bool plan_leads_to(struct txn *t, NsChange *from, NsChange *to)
+{
+	return follow(t, to, (struct dependency){from, NS_WAIT(FOR_PARTNER)}).is_cycle;
 }
 
 static void wait_for(const struct txn *t, NsChange *c, char *path, NsWait reason)

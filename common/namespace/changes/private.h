@@ -33,6 +33,12 @@ static inline bool change_is_urgent(const NsChange *c)
 	return c->urgent_ns >= c->since_ns;
 }
 
+/* ---- claims.c ---- */
+
+/* The two halves of change_claim(). The first one does not save @c. */
+void change_begin_claim(struct txn *t, NsChange *c);
+void change_hand_out(struct txn *t, NsChange *c);
+
 /* ---- table.c ---- */
 
 /* The placeholder of the adopted file @path or of a delegated directory above it, or NULL. */
@@ -219,9 +225,6 @@ struct key marker_key(struct txn *t, const char *directory);
 /* NULL if @directory is NULL or has no marker. */
 NsMarker *marker_find(struct txn *t, const char *directory);
 
-/* The marker of the nearest directory above @path that has one. */
-NsMarker *marker_above(struct txn *t, const char *path);
-
 /* Whether it is up for the present directory, which is the one that `published_ns` and `lacks_files` describe. */
 bool marker_covers_present(const NsMarker *m);
 
@@ -336,6 +339,9 @@ Larder__Ns__Change__Action plan_action(struct txn *t, const NsChange *c, const N
 
 /* The change that @c is waiting for in the end, or @c itself. */
 NsChange *plan_last_awaited(struct txn *t, NsChange *c);
+
+/* Whether the waits of @from lead to @to, so that @to must not wait for it. */
+bool plan_leads_to(struct txn *t, NsChange *from, NsChange *to);
 
 /* ---- parking.c ---- */
 

@@ -31,6 +31,8 @@ static bool has_evidence(struct txn *t, const NsInode *n, enum release_reason re
 		return t->own_step != NULL;
 	case RELEASE_MULTIPART:
 		return inode_is_within(t, n->parent, NS_UPLOADS);
+	case RELEASE_KEPT:
+		return n->is_kept;
 	case RELEASE_SPLIT:
 		return !n->lease && conflict_of(t, n);
 	}

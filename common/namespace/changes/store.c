@@ -62,10 +62,20 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 	index_change(t, after, txn_has(t, NS_INDEX_DELTAS) ? before : NULL, 1);
 	scopes_count(t, before, after);
 	cut_collect(t, before, after);
+	if (before && before->joint &&
+	    !(after && after->joint && after->joint->content == before->joint->content))
+		version_release(t, &(NsVersion){.inode = before->joint->content});
 }
 
 void change_save(struct txn *t, const NsChange *c)
 {
+	NsChange unclaimed;
+
+	if (c->joint && c->joint->claimed_ns != c->claimed_ns) {
+		unclaimed = *c;
+		unclaimed.joint = nullptr;
+		c = &unclaimed;
+	}
 	const char *defect = change_defect(c);
 
 	(void)txn_expect(t, !defect, defect);

@@ -12,6 +12,8 @@
 
 static bool may_replace(struct txn *t, const NsInode *n)
 {
+	if (n->is_kept) /* no listing of the store shows it */
+		return false;
 	if (S_ISDIR(n->mode))
 		return !n->entries && n->ctime <= t->q->time_ns && n->removed_ns <= t->q->time_ns;
 	return n->object && n->object->seen_ns <= t->q->time_ns && !n->lease;
@@ -89,6 +91,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 	entry_add(t, dir->id, listed->name, n);
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden) {
 		n->stands_in = txn_has(t, NS_PREVIOUS_COPIES) && listed->stands_in && !stand_in_above(t, dir);
+		n->previous_is_inside = n->stands_in && listed->previous_is_inside;
 		inode_hide(t, n, true);
 	}
 	return n;
@@ -134,6 +137,23 @@ static void follow_rewrite(struct txn *t, NsInode *known, const NsInode *listed)
 	inode_save(t, known);
 }
 
+/* Whether the object of @listed, for which the tree has no file, is or may be that of an upload which had got no answer. */
+static bool hides_late_upload(struct txn *t, const NsInode *listed, char *path)
+{
+	if (!S_ISREG(listed->mode) || !listed->object)
+		return false;
+	if (unanswered_until_ns(t, path) > t->q->time_ns) { /* the importer has not looked at its tag */
+		t->reply.stale = t->q->one_name;
+		return true;
+	}
+	if (!unanswered_take(t, path, listed->upload_ns))
+		return false;
+	listed->object->path = path;
+	listed->object->seen_ns = t->now;
+	change_record_late_upload(t, listed->object);
+	return true;
+}
+
 /* Returns whether the directory has gained or lost a name. */
 static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 {
@@ -166,6 +186,8 @@ static bool import_entry(struct txn *t, const NsInode *dir, NsInode *listed)
 		t->reply.stale = t->q->one_name;
 		return false;
 	}
+	if (!known && hides_late_upload(t, listed, path))
+		return false;
 	if (known && known->object && !listed->mode)
 		marker_note_missing_file(t, path);
 	else if (known && known->object && listed->object && txn_has(t, NS_PREVIOUS_COPIES) &&
@@ -223,6 +245,11 @@ void ns_op_deleted(struct txn *t)
 	for (size_t i = 0; i < t->q->n_entries; i++) {
 		NsInode *listed = t->q->entries[i];
 		const char *path = txn_printf(t, "%s%s", dir_path, listed->name);
+		if (t->q->finds_unanswered) {
+			if (S_ISREG(listed->mode) && unanswered_until_ns(t, path))
+				t->reply.entries[t->reply.n_entries++] = listed;
+			continue;
+		}
 		const NsInode *known = entry_find(t, dir->id, listed->name);
 		bool is_deleted = !known && has_changes(t, path);
 		if (is_deleted || (known ? S_ISDIR(known->mode) != S_ISDIR(listed->mode)

@@ -6,8 +6,6 @@
 #include "common/namespace/paths.h"
 #include "common/namespace/records/private.h"
 
-#define NOTICE_KEPT_NS (7 * 86400 * NS_SECOND) /* after a flush has reported it */
-
 void conflict_count(struct txn *t, const char *path)
 {
 	t->totals->conflicts++;
@@ -117,13 +115,18 @@ void conflict_close(struct txn *t, const NsInode *copy)
 		store(t, copy->id, NULL);
 }
 
+struct scan conflict_scan(const struct txn *t)
+{
+	return scan_table(t, TABLE_CONFLICT);
+}
+
 void conflicts_sweep(struct txn *t)
 {
 	struct scan s = scan_table(t, TABLE_CONFLICT);
 
 	for (unsigned i = 0; t->totals->quiet_conflicts && i < 16 * PAGE_RECORDS && scan_next(t, &s); i++) {
 		const NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
-		if (k->reported_ns && t->now - k->reported_ns > NOTICE_KEPT_NS)
+		if (k->reported_ns && t->now - k->reported_ns > NS_KEPT_NS)
 			store(t, k->inode, NULL);
 	}
 }
@@ -137,11 +140,13 @@ void ns_op_acknowledge(struct txn *t)
 			return;
 		NsConflict *k = txn_decode(t, NS_TYPE(conflict), s.value);
 		bool is_meant = t->q->exclusive ? strcmp(k->path, t->q->path) == 0
-						: path_is_within(k->path, t->q->path) && !k->reported_ns &&
+						: path_is_within(k->path, t->q->path) &&
+							  !ns_conflict_was_reported(k, t->q->path) &&
 							  k->time_ns <= t->q->time_ns;
 		if (!ns_conflict_is_notice(k) || !is_meant)
 			continue;
 		k->reported_ns = t->now;
+		k->reported_depths |= txn_has(t, NS_NOTICE_DEPTHS) ? ns_depth_bit(t->q->path) : 0;
 		store(t, k->inode, t->q->exclusive ? NULL : k);
 		t->reply.count++;
 	}
@@ -165,6 +170,9 @@ void ns_op_conflicts(struct txn *t)
 		const NsInode *copy = ns_conflict_is_notice(k) ? NULL : inode_get(t, k->inode);
 		k->copy = copy ? inode_path(t, copy) : NULL;
 		k->bytes = copy ? copy->size : 0;
+		if (k->copy && copy->is_kept) /* it has followed the renames of its directory */
+			k->path = txn_printf(t, "%s%s", path_parent(t, k->copy),
+					     k->path + strlen(path_parent(t, k->path)));
 		if (path_is_within(k->path, t->q->path) || (k->copy && path_is_within(k->copy, t->q->path)))
 			t->reply.conflicts[t->reply.n_conflicts++] = k;
 	}

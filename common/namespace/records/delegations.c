@@ -6,9 +6,8 @@
 
 #include "common/namespace/records/records.h"
 
-#define REPORTED_MAX       16u
-#define RETURNED_KEPT_NS   (3600 * NS_SECOND)
-#define UNRETURNED_KEPT_NS (RETURNED_KEPT_NS * 24 * 7)
+#define REPORTED_MAX     16u
+#define RETURNED_KEPT_NS (3600 * NS_SECOND)
 
 NsDelegation *delegation_find_active(struct txn *t, uint64_t id)
 {
@@ -237,7 +236,7 @@ void delegation_sweep(struct txn *t, const struct scan *s)
 	const NsDelegation *d = txn_decode(t, NS_TYPE(delegation), s->value);
 
 	if (t->now - d->granted_ns >
-	    (d->state == NS_DELEGATION(RETURNED) ? RETURNED_KEPT_NS : UNRETURNED_KEPT_NS))
+	    (d->state == NS_DELEGATION(RETURNED) ? RETURNED_KEPT_NS : NS_UNRETURNED_KEPT_NS))
 		txn_delete(t, s->at);
 }
 

@@ -6,6 +6,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/hash.h"
+#include "common/base/text.h"
 #include "common/namespace/records/private.h"
 
 void inode_check_name(struct txn *t, const char *name)
@@ -69,6 +70,7 @@ void entry_add(struct txn *t, uint64_t dir, char *name, NsInode *n)
 {
 	n->parent = dir;
 	n->name = name;
+	n->is_kept = n->is_kept && text_after(name, NS_KEPT_PREFIX);
 	n->ctime = shown_time(t);
 	txn_put_number(t, entry_key(t, dir, name, S_ISDIR(n->mode)), n->id);
 	inode_save(t, n);

@@ -297,6 +297,28 @@ void conflicts_sweep(struct txn *t);
 /* Gives the conflict of @copy another reason. False if it has none. */
 bool conflict_update(struct txn *t, const NsInode *copy, NsReason why);
 
+/* Scans all conflicts. Each key has the inode of its copy. */
+struct scan conflict_scan(const struct txn *t);
+
+/* ---- unanswered.c ---- */
+
+/* No upload to @path that began since @since_ns has been answered, or is in the store. */
+void unanswered_note(struct txn *t, const char *path, int64_t since_ns);
+
+/* When that was last noted for @path; 0 if it is not remembered. */
+int64_t unanswered_until_ns(struct txn *t, const char *path);
+
+/* Whether the upload to @path that began at @upload_ns is one of those. It says so only once, since a version of an object that is
+ * restored keeps its tag. */
+bool unanswered_take(struct txn *t, const char *path, int64_t upload_ns);
+
+/* The upload that began at @upload_ns is in the store. With 0, it may be any. */
+void unanswered_note_answer(struct txn *t, const char *path, int64_t upload_ns);
+
+/* Scan all records; delete the one at @s if it is old enough. */
+struct scan unanswered_scan(const struct txn *t);
+void unanswered_sweep(struct txn *t, const struct scan *s);
+
 /* ---- winners.c ---- */
 
 /* The caller saves @n. */

@@ -28,7 +28,8 @@ void ns_op_content(struct txn *t)
 		return;
 	const NsChange *own = t->reply.path ? change_find(t, t->reply.path) : NULL;
 	t->reply.closed_ns = own ? own->closed_ns : 0;
-	t->reply.superseded = own && (own->sealed || (own->kept && own->kept->inode) || base_record(t, n));
+	t->reply.superseded = own && (own->sealed || (own->kept && own->kept->inode) || base_record(t, n) ||
+				      joint_is_needed(t, own, n));
 	t->reply.lost = own && own->lost;
 	t->reply.pending |= (own && own->moves) || (n->object && reserve_covers(t, n->object->path));
 }
@@ -102,16 +103,21 @@ static void note_sync(struct txn *t)
 	if (!txn_has(t, NS_UNFINISHED_FILES) || !is_sync(t))
 		return;
 	t->reply.reverted = t->q->error && (eviction_drop_lost(t, n) ||
-					    (!undo_spares_records(t, n) && undo_unclosed(t, n, t->q->error)));
+					    (!undo_spares_written(t, n) && undo_unclosed(t, n, t->q->error)));
 	if (t->reply.reverted ||
 	    (t->q->error && n->unlinked_ns)) /* it stays unfinished, in case its name comes back */
 		return;
 	bool was_unfinished = n->unfinished;
+	bool follows_kill =
+		txn_has(t, NS_KEPT_COPIES) && n->killed_version && n->killed_version != n->version;
+
 	file_finish(t, n);
-	if (was_unfinished) {
+	if (follows_kill) /* writing to an empty file is no rewrite, but can be killed too */
+		n->killed_version = t->q->error ? n->version : 0;
+	if (was_unfinished || follows_kill)
 		inode_save(t, n);
+	if (was_unfinished)
 		change_wake_file(t, n);
-	}
 	if (t->q->closed && t->q->write_back)
 		change_record_close(t, n);
 	else if (orders_syncs(t, n))

@@ -269,7 +269,8 @@ void ns_op_delegate(struct txn *t)
 		    -EPERM);
 	t->reply.lifetime_ns = lifetime_of_grant(t, dir);
 	txn_require(t,
-		    t->reply.lifetime_ns >= NS_SECOND && !t->totals->reservations && !t->totals->moves &&
+		    t->reply.lifetime_ns >= NS_SECOND && dir->quiet_until_ns <= t->now &&
+			    !t->totals->reservations && !t->totals->moves &&
 			    (dir->delegation == t->q->delegation || !delegation_covers(t, dir)),
 		    -EBUSY);
 	failure_admit_write(t);

@@ -92,7 +92,7 @@ static void lease_entries(struct txn *t, uint64_t dir)
 
 	for (struct scan s = entry_scan(t, dir); bytes < LIST_BYTES_MAX / 2 && scan_next(t, &s);) {
 		const NsInode *n = inode_get(t, get_le64(s.value.p));
-		if (ns_is_invisible(n))
+		if (ns_is_unlisted(n))
 			continue;
 		bytes += larder__ns__inode__get_packed_size(n);
 		(void)txn_note(t, NS_ITEM(NAME), dir, n->name, false);
@@ -130,7 +130,7 @@ void ns_op_list(struct txn *t)
 	t->reply.entries = txn_alloc(t, limit * sizeof(NsInode *));
 	while ((t->reply.more = scan_next(t, &s)) && t->reply.n_entries < limit && bytes < LIST_BYTES_MAX) {
 		NsInode *n = inode_get(t, get_le64(s.value.p));
-		if (ns_is_invisible(n) && !t->q->importing)
+		if (n->is_kept || (ns_is_invisible(n) && !t->q->importing))
 			continue;
 		adopted = delegation_recall_listed(t, n) ? n : adopted;
 		bytes += larder__ns__inode__get_packed_size(n);

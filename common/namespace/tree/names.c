@@ -10,6 +10,7 @@
 #include "common/namespace/records/records.h"
 #include "common/namespace/sharing/sharing.h"
 #include "common/namespace/tree/private.h"
+#include "common/namespace/undo/undo.h"
 
 /* Whether the mode of the directory @n keeps someone from reading. */
 static bool is_private(const NsInode *n)
@@ -160,6 +161,7 @@ void tree_unlink(struct txn *t, NsInode *n, bool directory)
 {
 	txn_require(t, S_ISDIR(n->mode) == directory, directory ? -ENOTDIR : -EISDIR);
 	if (directory) {
+		kept_files_clear(t, n);
 		txn_require(t, !n->entries, -ENOTEMPTY);
 		listing_need(t, n);
 	}
@@ -264,6 +266,7 @@ void ns_op_remove(struct txn *t)
 	change_note_replaceable(t, t->reply.path, NULL);
 	if (t->q->directory && is_delegated_request(t) && t->reply.path)
 		change_end_removed_placeholder(t, t->reply.path);
+	kept_file_remove(t, kept_file_find(t, p.dir->id, p.name));
 	delegation_note_removal(t, p.dir->id, t->reply.path);
 	tree_after_removal(t, p.dir->id);
 }
@@ -290,8 +293,10 @@ void tree_set_key(struct txn *t, char *path, NsInode *n, NsObject *object)
 	if (old)
 		tree_unlink(t, old, false);
 	if (!object) {
-		if (dir)
-			tree_after_removal(t, dir);
+		if (!dir)
+			return;
+		kept_file_remove(t, kept_file_find(t, dir, old->name));
+		tree_after_removal(t, dir);
 		return;
 	}
 	struct place p = tree_resolve(t, NS_ROOT, path, true);

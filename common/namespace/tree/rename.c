@@ -7,6 +7,7 @@
 #include "common/namespace/changes/changes.h"
 #include "common/namespace/records/records.h"
 #include "common/namespace/tree/private.h"
+#include "common/namespace/undo/undo.h"
 
 static bool is_claim(const struct txn *t, const NsInode *n)
 {
@@ -68,6 +69,25 @@ struct rename tree_check_rename(struct txn *t)
 	return (struct rename){n, to};
 }
 
+/* Moves what a kill has set aside for @name in @from_dir beside the file that @m has renamed. */
+static void move_kept_file(struct txn *t, uint64_t from_dir, const char *name, const struct move *m)
+{
+	NsInode *n = from_dir && m->to && S_ISREG(m->inode->mode) ? kept_file_find(t, from_dir, name) : NULL;
+	const NsConflict *k = n ? conflict_of(t, n) : NULL;
+	char *new_name = k ? kept_file_name(t, m->to) : NULL;
+
+	if (!new_name)
+		return;
+	char *from = inode_path(t, n);
+
+	kept_file_remove(t, kept_file_find(t, m->inode->parent, m->inode->name));
+	(void)entry_remove(t, n);
+	entry_add(t, m->inode->parent, new_name, n);
+	conflict_open(t, n->id, m->to, k->reason);
+	change_prepare(t, from, n, MODIFY_MOVE);
+	change_record_rename(t, from, inode_path(t, n), n);
+}
+
 /* Gives @n the free name @to, and puts both paths into the reply. */
 static struct move move_entry(struct txn *t, NsInode *n, const struct place *to)
 {
@@ -100,8 +120,10 @@ bool tree_move_back(struct txn *t, NsInode *n, const char *path)
 	for (uint64_t id = to.dir->id; id; id = inode_get(t, id)->parent)
 		if (id == n->id)
 			return false;
+	const char *former_name = n->name;
 	struct move m = move_entry(t, n, &to);
 	tree_record_moves(t, m.from, m.to, m.inode);
+	move_kept_file(t, from_dir, former_name, &m);
 	change_wake(t, inode_path(t, inode_get(t, to.dir->id)), t->now);
 	tree_after_removal(t, from_dir);
 	return true;
@@ -114,6 +136,7 @@ void ns_op_rename(struct txn *t)
 	const char *reserved_to = in_store ? reserve_end(t, 1)->path : NULL;
 	const struct rename r = tree_check_rename(t);
 	uint64_t from_dir = r.inode->parent;
+	const char *former_name = r.inode->name;
 
 	t->reply.inode = r.inode;
 	if (r.to.found && ns_file_id(r.to.found) == ns_file_id(r.inode))
@@ -145,6 +168,7 @@ void ns_op_rename(struct txn *t)
 	change_note_replaceable(t, m.to, r.inode);
 	change_note_sync(t, r.inode);
 	change_hurry_other_names(t, r.inode);
+	move_kept_file(t, from_dir, former_name, &m);
 	delegation_note_removal(t, from_dir, m.from);
 	if (from_dir)
 		tree_after_removal(t, from_dir);

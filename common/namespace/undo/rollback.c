@@ -266,6 +266,11 @@ static void set_fragment_aside(struct txn *t, NsInode *n)
 	}
 }
 
+static void set_aside(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
+{
+	(txn_has(t, NS_KEPT_COPIES) ? kept_file_add : conflict_add_copy)(t, path, dir, copy, why);
+}
+
 static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 {
 	char *path = txn_has(t, NS_FAILED_WRITES) && n->unfinished ? inode_path(t, n) : NULL;
@@ -281,7 +286,7 @@ static bool undo_failed_write(struct txn *t, NsInode *n, int error)
 	bool is_undone = undo_unfinished(t, n);
 
 	if (copy && is_undone)
-		conflict_add_copy(t, path, dir, copy, NS_REASON(WRITER_KILLED));
+		set_aside(t, path, dir, copy, NS_REASON(WRITER_KILLED));
 	else if (copy)
 		(void)inode_release(t, copy, RELEASE_VERSION);
 	if (is_undone && was_killed && path && txn_has(t, NS_KILL_REPORTS))
@@ -307,10 +312,10 @@ static bool belongs_to_commit(struct txn *t, const char *path)
 	for (const char *slash = path; (slash = strchr(slash, '/')); slash++)
 		if (policy_is_commit_directory(t, path, (size_t)(slash - path)))
 			return true;
-	return policy_is_commit_file(t, path);
+	return policy_is_commit_file(t, path) || (txn_has(t, NS_KEPT_COPIES) && marker_above(t, path));
 }
 
-/* Makes a conflict copy of what an undo of @n would return to. False if that needs an object which may be changing. */
+/* Keeps a copy of what an undo of @n would return to. False if that needs an object which may be changing. */
 static bool set_earlier_version_aside(struct txn *t, const NsChange *c, const NsInode *n)
 {
 	const NsInode *base = base_find(t, n);
@@ -319,7 +324,8 @@ static bool set_earlier_version_aside(struct txn *t, const NsChange *c, const Ns
 
 	if (!base)
 		earlier.size = object ? object->size : 0;
-	if (!earlier.size || (base && n->killed_version && base->version == n->killed_version))
+	if (!earlier.size || (base && n->killed_version && base->version == n->killed_version) ||
+	    (n->killed_version && kept_file_find(t, n->parent, n->name)))
 		return true;
 	const struct extents e =
 		base ? content_get(t, base) : (struct extents){&(struct extent){.length = earlier.size}, 1};
@@ -331,14 +337,14 @@ static bool set_earlier_version_aside(struct txn *t, const NsChange *c, const Ns
 	NsInode *copy = content_clone(t, &earlier, &e);
 	if (borrows)
 		borrow_begin(t, copy, object);
-	conflict_add_copy(t, c->path, n->parent, copy, NS_REASON(REPLACED_BY_KILLED));
+	set_aside(t, c->path, n->parent, copy, NS_REASON(REPLACED_BY_KILLED));
 	return true;
 }
 
-bool undo_spares_records(struct txn *t, NsInode *n)
+bool undo_spares_written(struct txn *t, NsInode *n)
 {
-	bool may_stay = t->q->line_records && t->q->error == EOWNERDEAD && n->unfinished && n->size &&
-			!n->is_stream && n->links <= 1;
+	bool may_stay = t->q->keeps_written && t->q->error == EOWNERDEAD && n->unfinished && !n->is_stream &&
+			(txn_has(t, NS_KEPT_COPIES) || (n->size && n->links <= 1));
 	const NsChange *c = may_stay ? change_of(t, n) : NULL;
 
 	if (!c || belongs_to_commit(t, c->path) || is_uploaded_log(t, n))

@@ -32,6 +32,26 @@ char *conflict_name(struct txn *t, const char *path, const NsInode *ours);
 void conflict_give_up(struct txn *t, const NsChange *c, NsInode *ours);
 void conflict_give_up_with_notice(struct txn *t, const NsChange *c, NsInode *n);
 
+/* ---- kept_files.c ---- */
+
+/* What a kill has set aside for the entry @name of the directory @dir, or NULL. */
+NsInode *kept_file_find(struct txn *t, uint64_t dir, const char *name);
+
+/* A name for what is kept of @path; NULL if the store has no room for one. */
+char *kept_file_name(struct txn *t, const char *path);
+
+/* Makes @copy, which has no name, what is kept of @path in the directory @dir. A fragment does not replace a closed version. */
+void kept_file_add(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why);
+
+/* Deletes the kept file @n, which may be NULL. */
+void kept_file_remove(struct txn *t, NsInode *n);
+
+/* Empties and updates @dir if it has nothing but kept files. */
+void kept_files_clear(struct txn *t, NsInode *dir);
+
+/* Deletes those that have expired. */
+void kept_files_sweep(struct txn *t);
+
 /* ---- rollback.c ---- */
 
 /* Rolls back or finishes @n, whose lease was deleted while it was open. @error is from lease_write_error(). */
@@ -57,9 +77,9 @@ bool conflict_split_ranges(struct txn *t, NsInode *n);
 
 ns_op ns_op_keep_winner, ns_op_read_winner;
 
-/* Whether @n keeps the line records that the killed sender of a COMMIT has written. The version that they replace is then a
- * conflict copy, unless a kill has left that too. The caller finishes and saves @n. */
-bool undo_spares_records(struct txn *t, NsInode *n);
+/* Whether @n keeps what the killed sender of a COMMIT has written. The version that this replaces is then set
+ * aside, unless a kill has left that too. The caller finishes and saves @n. */
+bool undo_spares_written(struct txn *t, NsInode *n);
 
 /* As undo_unfinished(), when a writer ends without a clean close. With its @error it may keep a conflict copy. */
 bool undo_unclosed(struct txn *t, NsInode *n, int error);

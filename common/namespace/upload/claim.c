@@ -52,36 +52,45 @@ static bool splits_ranges(struct txn *t, const NsChange *c)
 	return true;
 }
 
-static void consider(struct txn *t, NsChange *c)
+static bool prepare(struct txn *t, NsChange *c)
 {
 	if (delegation_postpones(t, c))
-		return;
+		return false;
 	if (change_is_reserved(c)) {
 		reserve_expire(t, c);
-		return;
+		return false;
 	}
 	if (change_leads_move(c)) {
 		(void)large_rename_step(t, c);
-		return;
+		return false;
 	}
 	if (splits_ranges(t, c))
-		return;
+		return false;
 	cut_update(t, c);
 	if (!c->claimed_ns && gives_up_on_writer(t, c))
-		return;
+		return false;
 	change_expire_claim(t, c);
 	if (change_block(t, c))
-		return;
+		return false;
 	int64_t wait_ns = txn_has(t, NS_UPLOAD_ORDER) ? plan_change(t, c) : plan_change_format1(t, c);
 	if (c->action == NS_ACTION(NOTHING)) {
 		change_end_without_action(t, c);
-		return;
+		return false;
 	}
 	if ((!wait_ns && ends_as_incomplete(t, c)) ||
 	    ((!wait_ns || *c->waits_for) && loss_ends_dependent(t, c)))
+		return false;
+	if (wait_ns)
+		change_wait(t, c, wait_ns);
+	return !wait_ns;
+}
+
+static void consider(struct txn *t, NsChange *c)
+{
+	if (joint_continue(t, c) || !prepare(t, c) || joint_claim(t, c, prepare))
 		return;
-	if (!wait_ns)
-		wait_ns = failure_delay(t, c);
+	int64_t wait_ns = failure_delay(t, c);
+
 	if (wait_ns)
 		change_wait(t, c, wait_ns);
 	else

@@ -88,7 +88,8 @@ bool conflict_at_target(struct txn *t, NsChange *c, NsInode *ours)
 	const NsReason why = NS_REASON(FOREIGN_OBJECT);
 	NsObject *theirs = t->q->attributes->object;
 
-	if (theirs && c->replaceable && ns_same_validator(theirs, c->replaceable)) {
+	if (theirs && ((c->replaceable && ns_same_validator(theirs, c->replaceable)) ||
+		       (!c->object && unanswered_take(t, c->path, t->q->attributes->upload_ns)))) {
 		attempt_found_replaceable(t, c, theirs);
 		return true;
 	}

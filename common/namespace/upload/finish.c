@@ -239,14 +239,29 @@ static void report_unstored_attributes(struct txn *t, const NsChange *c)
 		conflict_note_attributes(t, c->path, NS_REASON(XATTRS_UNSTORED));
 }
 
+/* A CHECK follows each attempt that got no answer. */
+static void note_answers(struct txn *t, const NsChange *c)
+{
+	Larder__Ns__Request__Outcome outcome = t->q->outcome;
+	const NsInode *a = t->q->attributes;
+
+	if ((outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND)) && a->object)
+		unanswered_note_answer(t, c->path, a->upload_ns);
+	else if (c->action == NS_ACTION(CHECK) && !c->parks && !*c->marks &&
+		 (outcome == NS_OUTCOME(UNCHANGED) || outcome == NS_OUTCOME(FOUND)))
+		unanswered_note(t, c->path, c->settled_ns);
+}
+
 void ns_op_finish(struct txn *t)
 {
 	NsChange *c = attempt_of_request(t);
 	char *scope = c->sealed ? c->sealed->scope : scope_path(c);
 
+	joint_note_result(t, c);
 	if (failure_awaits_confirmation(t, c))
 		return;
 	report_unstored_attributes(t, c);
+	note_answers(t, c);
 	if (*c->marks)
 		marker_finish(t, c);
 	else if (attempt_gave_up_version(t, c) || attempt_gave_up_parking(t, c) ||

@@ -806,7 +806,16 @@ spec:
                         pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
                       x-kubernetes-list-type: atomic
                     streamFiles:
-                      description: "Glob patterns of files that keep a killed writer's output (default: common logs; the item +defaults keeps those). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
+                      description: "Glob patterns of logs, which are uploaded while open (default: common names; the item +defaults keeps those). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
+                      type: array
+                      maxItems: 256
+                      items:
+                        type: string
+                        maxLength: 4095
+                        pattern: "^(/|/?[^/]+(/[^/]+)*/?)$"
+                      x-kubernetes-list-type: atomic
+                    atomicFiles:
+                      description: "Glob patterns of files that a killed rewrite leaves unchanged (default: checkpoints; the item +defaults keeps those). Each is a pattern of paths like logs/*.txt or **/*.{jpg,png}."
                       type: array
                       maxItems: 256
                       items:

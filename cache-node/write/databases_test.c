@@ -1,0 +1,286 @@
+/*
+ * A database and its log reach the store as of one moment, in the world of simulation_test.c
+ * (docs/design/upload-order.md#databases).
+ *
+ * The database has two pages, each with the number of a transaction. A rollback journal has the number to return to. A write-ahead
+ * log has the number that it begins at, and one more byte for each transaction.
+ */
+#include "cache-node/write/test_faults.h"
+
+#define DATABASE "app/db"
+#define DIGITS   4
+#define TORN     (-1)
+
+static struct {
+	bool has_wal, stops;
+	const char *log_path;
+	struct volume_file *database, *log;
+	int committed, logged;
+	int newest_stored; /* that the store has had in a sound state */
+} db;
+
+/* ---- what a new cluster would find ---- */
+
+static int number_at(const char *text)
+{
+	return (int)strtol(text_of("%.*s", DIGITS, text).s, nullptr, 10);
+}
+
+/* The last transaction after a recovery, or TORN. */
+static int stored_state(void)
+{
+	const struct object *pages = object_at(DATABASE), *log = object_at(db.log_path);
+
+	if (!pages)
+		return TORN;
+	int a = number_at(pages->text), b = number_at(pages->text + DIGITS);
+
+	if (!log || !*log->text)
+		return a == b ? a : TORN;
+	int first = number_at(log->text), last = first + (db.has_wal ? (int)strlen(log->text) - DIGITS : 1);
+
+	if (MIN(a, b) < first || MAX(a, b) > last)
+		return TORN;
+	return db.has_wal ? last : first;
+}
+
+static void note_stored_state(UNUSED const struct object *former)
+{
+	db.newest_stored = MAX(db.newest_stored, stored_state());
+}
+
+/* No time passes during this call. */
+static bool is_being_sent(void)
+{
+	const NsRequest q = {NS_REQUEST(PENDING), .path = ns_text("app")};
+	uint8_t packed[64];
+	struct namespace_reply bytes;
+	bool found = false;
+
+	ELSEWHERE(CHECK(namespace_query(kv_now(world.kv), world.format, NAMESPACE, fibers.now_ns,
+					(struct slice){packed, larder__ns__request__pack(&q, packed)},
+					&bytes) == 0));
+	CLEANUP(ns_reply_free) NsReply *reply = larder__ns__reply__unpack(nullptr, bytes.len, bytes.bytes);
+
+	(void)mem_free(bytes.bytes);
+	for (size_t i = 0; i < reply->n_changes; i++)
+		found |= reply->changes[i]->claimed_ns ||
+			 reply->changes[i]->urgent_ns >= reply->changes[i]->since_ns;
+	return found;
+}
+
+static void require_one_moment(void)
+{
+	require(stored_state() != TORN || is_being_sent(), "the database and its log do not fit");
+}
+
+/* ---- the program ---- */
+
+static void pause_briefly(void)
+{
+	fiber_sleep((int64_t)below(below(20) ? 60 * NS_PER_MS : 3 * NS_PER_S));
+}
+
+static void write_pages(int number)
+{
+	for (uint64_t page = 0; page < 2; page++) {
+		uint64_t offset = page * DIGITS;
+
+		must(volume_write(db.database, nullptr, &offset,
+				  (const uint8_t *)text_of("%0*d", DIGITS, number).s, DIGITS));
+		must(volume_sync(db.database));
+		pause_briefly();
+	}
+}
+
+static void begin_log(void)
+{
+	must(create_file(enter(0), db.log_path, &db.log));
+	must(append(db.log, text_of("%0*d", DIGITS, db.committed).s));
+	must(volume_sync(db.log));
+	db.logged = 0;
+}
+
+static void end_log(void)
+{
+	must(volume_sync_closed(db.log));
+	volume_close(TAKE(db.log), true);
+	must(remove_path(enter(0), db.log_path, false));
+}
+
+static void commit(void)
+{
+	if (!db.log)
+		begin_log();
+	if (db.has_wal) {
+		must(append(db.log, "+"));
+		must(volume_sync(db.log));
+		db.logged++;
+	} else {
+		write_pages(db.committed + 1);
+		end_log();
+	}
+	db.committed++;
+}
+
+static void checkpoint(bool closes)
+{
+	if (!db.log)
+		return;
+	write_pages(db.committed);
+	if (closes) {
+		end_log();
+		return;
+	}
+	must(volume_truncate(db.log, nullptr, 0, false));
+	must(append(db.log, text_of("%0*d", DIGITS, db.committed).s));
+	must(volume_sync(db.log));
+	db.logged = 0;
+}
+
+static void *run_program(UNUSED void *nothing)
+{
+	while (!db.stops) {
+		must(open_path(enter(0), DATABASE, true, &db.database));
+		for (uint64_t left = 1 + below(60); left && !db.stops; left--) {
+			commit();
+			pause_briefly();
+			if (db.logged > (int)below(40))
+				checkpoint(false);
+		}
+		checkpoint(true);
+		must(volume_sync_closed(db.database));
+		volume_close(TAKE(db.database), true);
+		if (!below(10)) {
+			fibers.current->group = 0;
+			has_killed_worker = true;
+			node_restart(0);
+		}
+		pause_briefly();
+	}
+	return nullptr;
+}
+
+/* ---- scenarios ---- */
+
+static NsReply *ask_other_node(NsRequest q)
+{
+	NsReply *reply = nullptr;
+
+	must(volume_send(enter(1), nullptr, q, &reply));
+	return reply;
+}
+
+/* False if it has stopped at a change that makes no progress. */
+static bool flush(bool outlasts_errors)
+{
+	int committed = db.committed;
+	CLEANUP(ns_reply_free) NsReply *begun = ask_other_node((NsRequest){NS_REQUEST(FLUSH)});
+
+	for (;; fiber_sleep(NS_PER_S / 4)) {
+		CLEANUP(ns_reply_free)
+		NsReply *now = ask_other_node((NsRequest){NS_REQUEST(FLUSHED), .time_ns = begun->now_ns});
+
+		require_one_moment();
+		if (!now->pending)
+			break;
+		if (!now->count && now->n_changes && !outlasts_errors)
+			return false;
+		require(fibers.now_ns - begun->now_ns < 400 * NS_PER_S, "the flush never ends");
+	}
+	require(db.newest_stored >= committed, "a flush after transaction %d has stored only %d", committed,
+		db.newest_stored);
+	return true;
+}
+
+static struct fiber *start_program(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	world.one_lost_reply_in = 200;
+	db.has_wal = below(2);
+	db.log_path = db.has_wal ? DATABASE "-wal" : DATABASE "-journal";
+	must(make_directory(enter(0), "app"));
+	save(enter(0), DATABASE, "00000000");
+	converge();
+	if (below(2))
+		world_use_delegations();
+	world.check = note_stored_state;
+	return fiber_start(1, run_program, nullptr);
+}
+
+static void end_program(struct fiber *program)
+{
+	db.stops = true;
+	fibers.current->group = 0;
+	fiber_join(program);
+	converge();
+	require(stored_state() == db.committed && count_objects(nullptr) == 1,
+		"the last state is not stored");
+}
+
+static void flush_a_busy_database(void)
+{
+	struct fiber *program = start_program();
+
+	for (unsigned i = 0; i < 6; i++) {
+		world.one_fault_in = below(2) * 8;
+		for (uint64_t looks = below(20); looks; looks--) {
+			fiber_sleep((int64_t)below(NS_PER_S / 2));
+			require_one_moment();
+		}
+		if (!below(6))
+			elect_leader();
+		(void)flush(true);
+	}
+	end_program(program);
+}
+
+/* The prefix of the database covers its log too. */
+static void flush_while_the_store_refuses(void)
+{
+	struct fiber *program = start_program();
+
+	for (unsigned i = 0; i < 3; i++) {
+		fiber_sleep((int64_t)below(3 * NS_PER_S));
+		world.refused_prefix = below(2) ? db.log_path : DATABASE;
+		world.refused_verbs = below(4) ? 0 : VERB_PUT | VERB_COPY | VERB_DELETE;
+		(void)flush(false);
+		world.refused_prefix = nullptr;
+		world.refused_verbs = 0;
+		(void)flush(true);
+	}
+	end_program(program);
+}
+
+/* Each database replaces an object, and so waits for the new logs of both. */
+static void close_databases_that_keep_their_logs(void)
+{
+	static const char *const paths[] = {"a-journal", "b.wal", "latest", "a", "b"};
+
+	world.spec.write.mode = WRITE_BACK;
+	store_set("a", "old", nullptr, true);
+	store_set("b", "old", nullptr, true);
+	world.upload_ns_per_byte = (int64_t)below(NS_PER_S);
+	for (size_t i = 0, first = below(LENGTH(paths)); i < LENGTH(paths); i++)
+		save(enter((unsigned)below(NODES)), paths[(first + i) % LENGTH(paths)], "new");
+	fiber_sleep(120 * NS_PER_S);
+	require(count_objects("new") == LENGTH(paths), "the changes wait for each other");
+	converge();
+}
+
+SCENARIO(a_flush_stores_one_moment, flush_a_busy_database, SCHEDULES / 5)
+SCENARIO(a_refusal_ends_the_flush, flush_while_the_store_refuses, SCHEDULES / 10)
+SCENARIO(the_order_forms_no_cycle, close_databases_that_keep_their_logs, SCHEDULES / 5)
+
+int main(int argc, char **argv)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(a_flush_stores_one_moment),
+		cmocka_unit_test(a_refusal_ends_the_flush),
+		cmocka_unit_test(the_order_forms_no_cycle),
+	};
+
+	if (argc > 1)
+		cmocka_set_test_filter(argv[1]);
+	return cmocka_run_group_tests(tests, nullptr, nullptr);
+}
