@@ -84,7 +84,7 @@
 	  "files to process in parallel (default: 8 to 256, by size)", "load", concurrency, concurrency)     \
 	X(NAMES_ONLY, 0, "names-only", NULL, "-", "",                                                        \
 	  "import names and modes from the store, and fetch no data", "load", flag, names_only)              \
-	X(DETACH, 0, "detach", NULL, "load evict sync flush", "",                                            \
+	X(DETACH, 0, "detach", NULL, "create load evict sync flush", "",                                     \
 	  "run in the background, and print the id of the job", "load evict", flag, detach)                  \
 	X(CLUSTER, 0, "cluster", NULL, "-", "", "run on all nodes of the cluster", "load evict sync", flag,  \
 	  cluster)                                                                                           \

@@ -1,9 +1,10 @@
 /*
  * kubectl larder create makes the objects for the Dataset that `larder up URL` would serve. The Dataset is last, so an interrupted
- * run can be repeated.
+ * run can be repeated. It then owns its Secrets, but not the RoleBinding, which all Datasets of the namespace need.
  */
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/kubectl/plugin.h"
 #include "cli/output/terminal.h"
@@ -16,6 +17,10 @@
 #define BINDING    "larder-credentials"
 #define CREATED_BY "app.kubernetes.io/created-by"
 #define PLUGIN     "kubectl-larder"
+
+#define SECRET_DELAY_S 20 /* the operator reads Secrets every 15 seconds */
+#define NOTICE_S       10
+#define FAILURES_MAX   10 /* polls in a row: an API server may be restarting */
 
 static bool is_kind(const cJSON *object, const char *kind)
 {
@@ -30,12 +35,16 @@ static int describe(const struct words *w, char **ret, struct err *err)
 					    .region = w->given[WORD_REGION],
 					    .endpoint = w->given[WORD_ENDPOINT],
 					    .write = w->given[WORD_WRITE],
-					    .anonymous = w->given[WORD_ANONYMOUS] != NULL,
+					    .anonymous = w->given[WORD_ANONYMOUS] ||
+							 w->given[WORD_SERVICE_ACCOUNT],
 					    .cluster_name = w->dataset};
 	CLEANUP(dataset_file_free) struct dataset_file *checked = NULL;
 	int64_t expiry_ns;
-	int r = url_dataset_make(&options, "", ret, &expiry_ns, err);
 
+	if (!!w->given[WORD_ANONYMOUS] + !!w->given[WORD_SERVICE_ACCOUNT] + !!w->given[WORD_REPLACE_KEYS] > 1)
+		return err_set(err, -EINVAL,
+			       "give only one of --anonymous, --service-account and --replace-keys");
+	int r = url_dataset_make(&options, "", ret, &expiry_ns, err);
 	if (r || (r = dataset_file_parse("the URL", *ret, strlen(*ret), &checked, err)) != 0)
 		return r;
 	if (dataset_source_uses_node_identity(checked->datasets[0]->sources))
@@ -67,8 +76,14 @@ static bool complete(const struct words *w, cJSON *list)
 {
 	cJSON *items = cJSON_GetObjectItemCaseSensitive(list, "items"),
 	      *dataset = cJSON_DetachItemFromArray(items, 0);
-	bool good = !json_first(items) || json_put(items, NULL, make_binding(w));
+	cJSON *source = cJSON_GetArrayItem(json_at(dataset, "spec.sources"), 0);
+	const char *account = w->given[WORD_SERVICE_ACCOUNT];
+	bool good = (!json_first(items) && !account) || json_put(items, NULL, make_binding(w));
 
+	if (account) {
+		cJSON_DeleteItemFromObjectCaseSensitive(source, "anonymous");
+		good = json_put(source, "serviceAccountName", cJSON_CreateString(account)) && good;
+	}
 	good = json_put(items, NULL, dataset) && json_put(list, "apiVersion", cJSON_CreateString("v1")) &&
 	       good;
 	for (cJSON *object = items ? items->child : NULL; good && object; object = object->next) {
@@ -81,10 +96,10 @@ static bool complete(const struct words *w, cJSON *list)
 				metadata, "labels",
 				json_make("{$s: '', $s: $s}", KUBE_CREDENTIALS_LABEL, CREATED_BY, PLUGIN));
 		if (json_at(object, "stringData.AWS_SESSION_TOKEN"))
-			term_line(stderr,
-				  "kubectl larder: these keys are temporary; before they expire, update "
-				  "Secret %s or use serviceAccountName",
-				  json_text(object, "metadata.name"));
+			term_line(
+				stderr,
+				"kubectl larder: these keys are temporary; before they expire, repeat this with "
+				"--replace-keys, or use --service-account");
 	}
 	return good;
 }
@@ -101,7 +116,7 @@ static int get_existing(const struct words *w, const cJSON *object, cJSON **ret,
 	return kubectl_json(w, &call, ret, err);
 }
 
-/* Only a Secret from an earlier run is replaced. */
+/* Only a Secret from an earlier run is replaced. 1 if it exists, 0, or -errno with a message. */
 static int check_free(const struct words *w, const cJSON *object, struct err *err)
 {
 	CLEANUP(json_free) cJSON *existing = NULL;
@@ -111,29 +126,28 @@ static int check_free(const struct words *w, const cJSON *object, struct err *er
 		return r == -ENOENT ? 0 : r;
 	if (is_kind(object, "Secret") &&
 	    strcmp(json_string(json_member(json_at(existing, "metadata.labels"), CREATED_BY)), PLUGIN) == 0)
-		return 0;
-	return err_set(err, -EEXIST, "%s %s already exists; choose another name, or delete it first",
-		       json_text(object, "kind"), json_text(object, "metadata.name"));
+		return 1;
+	return err_set(err, -EEXIST, "%s %s already exists; choose another name%s", json_text(object, "kind"),
+		       json_text(object, "metadata.name"),
+		       is_kind(object, "Secret") ? ", or delete it first"
+						 : ", delete it first, or add --replace-keys");
 }
 
-/* A client-side apply would copy the keys into an annotation. */
-static int send_object(const struct words *w, const cJSON *object, struct err *err)
+/* An apply would keep the keys that @object lacks, such as a session token, and on the client also copy them into an annotation. */
+static int send_object(const struct words *w, const cJSON *object, bool replaces, struct err *err)
 {
 	CLEANUP(free_str) char *output = NULL;
 	char *text = cJSON_PrintUnformatted(object);
-	const struct kubectl_call create = {
-		.namespace_ = w->namespace_, .args = {"create", "--filename=-"}, .input = text};
-	const struct kubectl_call apply = {
-		.namespace_ = w->namespace_,
-		.args = {"apply", "--server-side", "--force-conflicts", "--filename=-"},
-		.input = text};
-	int r = text ? kubectl_text(w, is_kind(object, "Secret") ? &apply : &create, &output, err) : -ENOMEM;
+	const struct kubectl_call call = {.namespace_ = w->namespace_,
+					  .args = {replaces ? "replace" : "create", "--filename=-"},
+					  .input = text};
+	int r = text ? kubectl_text(w, &call, &output, err) : -ENOMEM;
 
 	if (text)
 		explicit_bzero(text, strlen(text));
 	cJSON_free(text);
 	if (!r && !w->json)
-		term_line(stdout, "created %s %s", json_text(object, "kind"),
+		term_line(stdout, "%s %s %s", replaces ? "replaced" : "created", json_text(object, "kind"),
 			  json_text(object, "metadata.name"));
 	return r;
 }
@@ -145,7 +159,7 @@ static int bind_operator(const struct words *w, const cJSON *binding, struct err
 	int r = get_existing(w, binding, &existing, err);
 
 	if (r == -ENOENT)
-		r = send_object(w, binding, err);
+		r = send_object(w, binding, false, err);
 	if (r == -EACCES)
 		term_line(stderr, "kubectl larder: you may not manage RoleBindings; if " BINDING
 				  " is missing, the Dataset's "
@@ -153,23 +167,150 @@ static int bind_operator(const struct words *w, const cJSON *binding, struct err
 	return r == -EACCES ? 0 : r;
 }
 
+static const char *keys_of(const cJSON *dataset)
+{
+	return json_text(json_first(json_at(dataset, "spec.sources")), "secretRef.name");
+}
+
+static const cJSON *dataset_in(const cJSON *items)
+{
+	return cJSON_GetArrayItem(items, cJSON_GetArraySize(items) - 1);
+}
+
+/* The keys for one URL must not go to the endpoint of another. */
+static int check_replacement(const struct words *w, const cJSON *wanted, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *existing = NULL;
+	int r = plugin_dataset(w, &existing, err);
+
+	if (!r && !*keys_of(wanted))
+		return err_set(err, -EINVAL, "found no keys for %s", w->url);
+	if (!r && strcmp(keys_of(existing), keys_of(wanted)) != 0)
+		return err_set(err, -EINVAL, "Dataset %s does not use Secret %s", w->dataset,
+			       keys_of(wanted));
+	json_for_each (store, json_first(json_at(wanted, "spec.sources"))) {
+		const cJSON *present =
+			json_member(json_first(json_at(existing, "spec.sources")), store->string);
+
+		if (!r && cJSON_IsObject(store) &&
+		    (!present || strcmp(json_text(present, "endpoint"), json_text(store, "endpoint")) != 0))
+			r = err_set(err, -EINVAL, "Dataset %s has another store or endpoint than %s",
+				    w->dataset, w->url);
+	}
+	return r;
+}
+
+static int own_secrets(const struct words *w, const cJSON *items, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	int r = is_kind(json_first(items), "Secret") ? plugin_dataset(w, &dataset, err) : 0;
+	CLEANUP(free_str)
+	char *patch = mem_printf(
+		"--patch={\"metadata\": {\"ownerReferences\": [{\"apiVersion\": \"%s\", \"kind\": \"Dataset\", "
+		"\"name\": \"%s\", \"uid\": \"%s\"}]}}",
+		json_text(dataset, "apiVersion"), w->dataset, json_text(dataset, "metadata.uid"));
+
+	json_for_each (object, items) {
+		CLEANUP(free_str) char *output = NULL;
+		const struct kubectl_call call = {.namespace_ = w->namespace_,
+						  .args = {"patch", "Secret",
+							   json_text(object, "metadata.name"), "--type=merge",
+							   patch}};
+
+		if (!r && is_kind(object, "Secret"))
+			r = patch ? kubectl_text(w, &call, &output, err) : -ENOMEM;
+	}
+	return r;
+}
+
 static int create_all(const struct words *w, const cJSON *items, struct err *err)
 {
-	int r = 0;
+	const cJSON *kept = w->given[WORD_REPLACE_KEYS] ? dataset_in(items) : NULL;
+	int r = kept ? check_replacement(w, kept, err) : 0;
 
 	json_for_each (object, items)
-		r = r ? r : check_free(w, object, err);
-	json_for_each (object, items)
-		r = r                                ? r
-		    : is_kind(object, "RoleBinding") ? bind_operator(w, object, err)
-						     : send_object(w, object, err);
-	return r;
+		if (r >= 0 && object != kept)
+			r = check_free(w, object, err);
+	json_for_each (object, items) {
+		if (r < 0 || object == kept)
+			continue;
+		if (is_kind(object, "RoleBinding"))
+			r = bind_operator(w, object, err);
+		else if ((r = is_kind(object, "Secret") ? check_free(w, object, err) : 0) >= 0)
+			r = send_object(w, object, r, err);
+	}
+	return r < 0 ? r : own_secrets(w, items, err);
+}
+
+/* The condition that says why the Dataset will not become ready, or NULL. *@ret_may_pass: the operator may lag behind. */
+static const cJSON *find_failure(const cJSON *status, bool *ret_may_pass)
+{
+	static const char *const types[] = {"Synced", "Ready"};
+
+	for (size_t i = 0; i < LENGTH(types); i++) {
+		const cJSON *c = condition_find(status, types[i]);
+		const char *reason = json_text(c, "reason");
+
+		*ret_may_pass = strcmp(reason, "SourceDenied") != 0 &&
+				strcmp(reason, "SourceNotFound") != 0 && strcmp(reason, "Invalid") != 0;
+		if (json_is(c, "status", "False") && strcmp(reason, "Pending") != 0 &&
+		    strcmp(reason, "Listing") != 0 && strcmp(reason, "NoNodes") != 0)
+			return c;
+	}
+	return NULL;
+}
+
+static int await_ready(const struct words *w, struct err *err)
+{
+	for (int polls = 0, failures = 0, failing = 0;; polls++, (void)sleep(1)) {
+		CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+		int r = plugin_dataset(w, &dataset, err);
+		const cJSON *status = json_at(dataset, "status");
+		bool may_pass;
+		const cJSON *failure = find_failure(status, &may_pass);
+
+		failures = r ? failures + 1 : 0;
+		failing = failure ? failing + 1 : 0;
+		if (r == -ENOENT || r == -EACCES || failures == FAILURES_MAX)
+			return r;
+		if (failure && (!may_pass || failing > SECRET_DELAY_S))
+			return err_set(err, -EIO,
+				       "Dataset %s was created, but does not work: %.300s; %sdelete it",
+				       w->dataset, json_text(failure, "message"),
+				       json_is(failure, "reason", "SourceDenied")
+					       ? "repeat this with other keys and --replace-keys, or "
+					       : "correct that, or ");
+		if (!failure && condition_holds(status, "Ready"))
+			return 0;
+		if (polls == NOTICE_S && !w->json)
+			term_line(stderr, "waiting for the Dataset, which stays after Ctrl-C: %s",
+				  json_text(condition_find(status, "Ready"), "message"));
+	}
+}
+
+/* `kubectl apply` would copy the keys into an annotation, where every tool shows them. */
+static int print_without_keys(cJSON *list)
+{
+	cJSON *items = cJSON_GetObjectItemCaseSensitive(list, "items");
+	const char *name = keys_of(dataset_in(items));
+
+	for (cJSON *object = items->child; object; object = object->next)
+		if (is_kind(object, "Secret") && json_is(object, "metadata.name", name)) {
+			term_line(
+				stderr,
+				"kubectl larder: Secret %s is left out; once these objects exist, --replace-keys adds it",
+				name);
+			(void)json_free(cJSON_DetachItemViaPointer(items, object));
+			break;
+		}
+	return plugin_print_json(EXIT_GOOD, list);
 }
 
 int plugin_create(const struct words *w)
 {
 	CLEANUP(text_wipe) char *text = NULL;
 	struct err err = {0};
+	bool waits = !w->given[WORD_DETACH];
 	int r = describe(w, &text, &err);
 
 	if (r)
@@ -177,16 +318,30 @@ int plugin_create(const struct words *w)
 	CLEANUP(json_free) cJSON *list = cJSON_Parse(text);
 	r = list && complete(w, list) ? 0 : -ENOMEM;
 	if (!r && w->given[WORD_DRY_RUN])
-		return plugin_print_json(EXIT_GOOD, list);
+		return print_without_keys(list);
 	if (r || (r = create_all(w, json_at(list, "items"), &err)) != 0)
+		return plugin_fail(EXIT_FAILED, &err, r);
+	if (waits && w->given[WORD_REPLACE_KEYS]) {
+		if (!w->json)
+			term_line(stderr, "waiting until the nodes have the keys, to test them with a sync");
+		(void)sleep(SECRET_DELAY_S);
+		return plugin_sync(w);
+	}
+	if (waits && (r = await_ready(w, &err)) != 0)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	if (w->json) {
 		CLEANUP(cJSON_Delete)
-		cJSON *result = json_make("{'dataset': $s, 'created': true}", w->dataset);
+		cJSON *result = json_make(w->given[WORD_REPLACE_KEYS] ? "{'dataset': $s, 'created': false}"
+								      : "{'dataset': $s, 'created': true}",
+					  w->dataset);
 		return plugin_print_json(EXIT_GOOD, result);
 	}
-	term_line(stdout,
-		  "pods can mount the claim %s once the Dataset is Ready; see: kubectl larder status %s%s%s",
-		  w->dataset, w->namespace_, w->namespace_[0] ? "/" : "", w->dataset);
+	if (waits)
+		term_line(stdout, "pods can mount the claim %s", w->dataset);
+	else
+		term_line(
+			stdout,
+			"pods can mount the claim %s once the Dataset is Ready; see: kubectl larder status %s%s%s",
+			w->dataset, w->namespace_, w->namespace_[0] ? "/" : "", w->dataset);
 	return EXIT_GOOD;
 }

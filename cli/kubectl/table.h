@@ -20,7 +20,8 @@
 	X(create, "DATASET URL", 2, 2, "create a Dataset for a bucket, with your credentials",                                     \
 	  "Creates the Dataset for a URL like s3://bucket/prefix, gs://, az://, hf://, oci://, webhdfs:// or https://. "           \
 	  "It takes the region, endpoint and keys from where larder up takes them, "                                               \
-	  "stores the keys in a Secret, and lets the operator read that. "                                                         \
+	  "stores the keys in a Secret, which is deleted with the Dataset, and lets the operator read that. "                      \
+	  "It waits until the store has been listed. --dry-run leaves the keys out. "                                              \
 	  "You need the admin role in the namespace, or edit if it has the RoleBinding larder-credentials.")                       \
 	X(status, "[DATASET]", 0, 1, "show datasets, running loads and cache nodes",                                               \
 	  "Shows the Datasets of the namespace, or one Dataset, with their conditions and unfinished "                             \
@@ -118,6 +119,9 @@
 #define PLUGIN_OPTIONS(X)                                                                                    \
 	X(WRITE, 0, "write", "MODE", "create", "", "make it writable: WriteBack or WriteThrough")            \
 	X(ANONYMOUS, 0, "anonymous", NULL, "create", "", "read a public store without credentials")          \
+	X(SERVICE_ACCOUNT, 0, "service-account", "NAME", "create", "serviceaccounts",                        \
+	  "use its cloud identity in place of keys")                                                         \
+	X(REPLACE_KEYS, 0, "replace-keys", NULL, "create", "", "give an existing Dataset your present keys") \
 	X(PROFILE, 0, "profile", "NAME", "create", "", "AWS profile (default: $AWS_PROFILE)")                \
 	X(REGION, 0, "region", "NAME", "create", "", "AWS region (default: $AWS_REGION, or the profile's)")  \
 	X(ENDPOINT, 0, "endpoint-url", "URL", "create", "",                                                  \

@@ -13,14 +13,14 @@
 #include "common/base/fd.h"
 #include "common/base/text_file.h"
 
-enum { FILE_OPTION = 1, DISCARD, INSTANCE, HELP };
+enum { FILE_OPTION = 1, PRUNE, DRY_RUN, DISCARD, INSTANCE, HELP };
 
 struct invocation {
 	char files[UP_FILES_MAX][PATH_MAX];
 	int texts[UP_FILES_MAX]; /* owned descriptors, text_count of them */
 	size_t file_count, text_count;
 	const char *instance;
-	bool discards, help;
+	bool prunes, is_dry, discards, help;
 };
 
 static int parse(const struct command *self, int argc, char **argv, struct invocation *v, struct err *err)
@@ -38,6 +38,8 @@ static int parse(const struct command *self, int argc, char **argv, struct invoc
 			r = up_files_add(words.value, v->files, &v->file_count, err);
 		else if (id == INSTANCE)
 			v->instance = words.value;
+		v->prunes |= id == PRUNE;
+		v->is_dry |= id == DRY_RUN;
 		v->discards |= id == DISCARD;
 		v->help |= id == HELP;
 	}
@@ -61,7 +63,9 @@ static int copy_to_memory(const char *path, struct err *err)
 static int ask(int fd, const struct invocation *v, struct upgrade_word *ret, struct err *err)
 {
 	const struct upgrade_request q = {.version = UPGRADE_VERSION,
-					  .flags = UPGRADE_APPLY | (v->discards ? UPGRADE_DISCARD : 0u)};
+					  .flags = UPGRADE_APPLY | (v->discards ? UPGRADE_DISCARD : 0u) |
+						   (v->prunes ? 0u : UPGRADE_KEEP) |
+						   (v->is_dry ? UPGRADE_DRY_RUN : 0u)};
 	int fds[FD_PASS_MAX];
 	size_t count;
 	int r = fd_send(fd, &q, sizeof q, (const int[]){STDOUT_FILENO, STDERR_FILENO}, 2);
@@ -100,7 +104,7 @@ static int apply(struct invocation *v, struct err *err)
 	(void)err_set(err, -ERR_UNSUPPORTED,
 		      "instance %s was started by an earlier release; restart it to change its Datasets",
 		      name);
-	if (v->file_count)
+	if (v->file_count || !v->prunes || v->is_dry)
 		return err->code;
 	term_line(stderr, "larder: warning: %s", err->text);
 	return 0;
@@ -129,7 +133,9 @@ static int run(const struct command *self, int argc, char **argv)
 
 static const struct option_spec options[] = {
 	{FILE_OPTION, 'f', "file", "FILE",
-	 "all Datasets, in place of the files of larder up; repeatable (default: read those again)"},
+	 "Datasets to add or change; repeatable (default: the files of larder up)"},
+	{PRUNE, 0, "prune", NULL, "remove the Datasets that the files lack"},
+	{DRY_RUN, 0, "dry-run", NULL, "check the files and print what would change"},
 	{DISCARD, 0, "discard-pending", NULL,
 	 "remove Datasets even if they have tags, Scratch files or pending writes"},
 	{INSTANCE, 0, "instance", "NAME", "instance to use (default: the only running one, or \"default\")"},

@@ -63,6 +63,17 @@ bool sources_are_equal(const struct dataset *a, const struct dataset *b)
 	return is_equal;
 }
 
+bool datasets_are_equal(const struct dataset *a, const struct dataset *b)
+{
+	Larder__V1__Dataset *first = NULL, *second = NULL;
+	bool is_equal = dataset_to_message(a, &first) == 0 && dataset_to_message(b, &second) == 0 &&
+			has_same_bytes(&first->base, &second->base);
+
+	larder__v1__dataset__free_unpacked(first, NULL);
+	larder__v1__dataset__free_unpacked(second, NULL);
+	return is_equal;
+}
+
 bool secrets_are_equal(const struct secret *a, const struct secret *b)
 {
 	for (size_t i = 0; a && b && i < SECRET_KEY_COUNT; i++)

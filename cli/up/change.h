@@ -18,6 +18,7 @@ enum change change_between(const struct dataset *now, const struct dataset *next
 
 /* In every field. False also without memory. */
 bool sources_are_equal(const struct dataset *a, const struct dataset *b);
+bool datasets_are_equal(const struct dataset *a, const struct dataset *b);
 
 /* Compares the values. Either may be NULL. */
 bool secrets_are_equal(const struct secret *a, const struct secret *b);

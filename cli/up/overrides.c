@@ -339,3 +339,68 @@ int overrides_apply(const struct overrides *o, const char *file, const char *tex
 	*ret = TAKE(changed);
 	return *ret ? 0 : err_set(err, -ENOMEM, "out of memory");
 }
+
+/* Takes @document, and adds it or the items of a List to the array @objects. False: out of memory. */
+static bool add_objects(cJSON *objects, cJSON *document)
+{
+	cJSON *items = cJSON_GetObjectItemCaseSensitive(document, "items");
+	bool is_good = document != NULL;
+
+	if (!items && cJSON_IsObject(document))
+		return attach(objects, NULL, document);
+	while (is_good && cJSON_IsArray(items) && items->child)
+		is_good = add_objects(objects, cJSON_DetachItemFromArray(items, 0));
+	(void)json_free(document);
+	return is_good;
+}
+
+static int read_objects(const char *text, cJSON *objects, struct err *err)
+{
+	CLEANUP(yaml_docs_free) struct yaml_docs *docs = NULL;
+	struct node *n = NULL;
+	int r = objects ? yaml_docs_new("", text, strlen(text), &docs, err) : -ENOMEM;
+
+	while (!r && (r = yaml_docs_next(docs, &n, err)) > 0) {
+		r = add_objects(objects, json_of(n)) ? 0 : -ENOMEM;
+		n = node_free(n);
+	}
+	return r;
+}
+
+static const char *namespace_of(const cJSON *object)
+{
+	return *scalar_at(object, "metadata.namespace") ? scalar_at(object, "metadata.namespace") : "default";
+}
+
+static bool is_among(const cJSON *object, const cJSON *objects)
+{
+	json_for_each (other, objects)
+		if (strcmp(scalar_at(object, "kind"), scalar_at(other, "kind")) == 0 &&
+		    strcmp(scalar_at(object, "metadata.name"), scalar_at(other, "metadata.name")) == 0 &&
+		    strcmp(namespace_of(object), namespace_of(other)) == 0)
+			return true;
+	return false;
+}
+
+int documents_without(const char *text, const char *others, char **ret, struct err *err)
+{
+	CLEANUP(json_free) cJSON *all = cJSON_CreateArray();
+	CLEANUP(json_free) cJSON *replaced = cJSON_CreateArray();
+	int r = read_objects(text, all, err);
+
+	if (r || (r = read_objects(others, replaced, err)) != 0)
+		return r;
+	*ret = mem_strdup("");
+	json_for_each (object, all) {
+		if (!*ret || is_among(object, replaced))
+			continue;
+		CLEANUP(text_wipe) char *before = *ret;
+		char *printed = cJSON_PrintUnformatted(object);
+
+		*ret = printed ? mem_printf("%s---\n%s\n", before, printed) : NULL;
+		if (printed)
+			explicit_bzero(printed, strlen(printed));
+		cJSON_free(printed);
+	}
+	return *ret ? 0 : -ENOMEM;
+}

@@ -36,4 +36,7 @@ bool documents_opened_mount(const char *text, size_t len, const char *name);
 MUST_CHECK int overrides_apply(const struct overrides *o, const char *file, const char *text, size_t len,
 			       char **ret, struct err *err);
 
+/* The objects of @text that @others lacks, by kind, namespace and name; "" if none is left. Results as above. */
+[[nodiscard]] int documents_without(const char *text, const char *others, char **ret, struct err *err);
+
 #endif

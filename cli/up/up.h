@@ -273,7 +273,7 @@ MUST_CHECK int unmount_here(int proc_fd, const char *run, const char *target, bo
 /* ---- up_apply.c ---- */
 
 /* Serves a `larder apply` at @peer, whose standard output and error are @outputs. 0, or -errno with a message. */
-MUST_CHECK int up_apply(struct up *u, int peer, const int outputs[2], bool discards, struct err *err);
+MUST_CHECK int up_apply(struct up *u, int peer, const int outputs[2], uint32_t flags, struct err *err);
 
 /* ---- up_added.c ---- */
 

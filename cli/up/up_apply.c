@@ -12,6 +12,7 @@
 #include "cli/node_client.h"
 #include "cli/up/change.h"
 #include "cli/up/up.h"
+#include "cli/up/upgrade.h"
 #include "common/base/fd.h"
 #include "common/base/text.h"
 #include "common/base/text_file.h"
@@ -36,7 +37,7 @@ struct apply {
 	struct up *u;
 	struct up
 		next; /* a copy of it with the new documents, and with the targets that a new start would have */
-	bool discards;
+	bool discards, keeps, is_dry;
 	char paths[UP_FILES_MAX][PATH_MAX];
 	struct specs before, after;
 	struct record unmounted; /* by this run */
@@ -98,6 +99,34 @@ static int read_own_files(struct apply *a, struct err *err)
 	return r;
 }
 
+/* Adds one more file, with the objects of the present ones that the new ones lack. */
+static int keep_others(struct apply *a, struct err *err)
+{
+	const struct up *u = a->u;
+	CLEANUP(text_wipe) char *kept = mem_strdup("");
+	int r = kept ? 0 : -ENOMEM;
+
+	for (size_t i = 0; !r && i < u->file_count + a->next.file_count; i++) {
+		bool is_new = i >= u->file_count;
+		const char *name = is_new ? a->next.documents[i - u->file_count].name : u->documents[i].name;
+		CLEANUP(text_wipe) char *before = TAKE(kept);
+		CLEANUP(text_wipe) char *text = NULL;
+		CLEANUP(text_wipe) char *objects = NULL;
+
+		if ((r = fd_read_file(u->run_fd, name, UP_FILE_BYTES_MAX, &text, &(size_t){0})) != 0)
+			break;
+		r = is_new ? documents_without(before, text, &kept, err)
+			   : documents_without(text, "", &objects, err);
+		if (!r && !is_new && !(kept = mem_printf("%s%s", before, objects)))
+			r = -ENOMEM;
+	}
+	if (r || !*kept)
+		return r;
+	if (a->next.file_count == UP_FILES_MAX)
+		return err_set(err, -E2BIG, "without --prune, give at most %d files", UP_FILES_MAX - 1);
+	return up_add_file(&a->next, NEXT, "(the earlier files)", kept, strlen(kept), err);
+}
+
 static int read_specs(const struct up *u, struct specs *s, struct err *err)
 {
 	for (size_t i = 0; i < u->document_count; i++) {
@@ -143,6 +172,8 @@ static int prepare(struct apply *a, int peer, struct err *err)
 		r = receive_files(a, peer, err);
 	if (!r && !a->next.file_count)
 		r = read_own_files(a, err);
+	if (!r && a->keeps)
+		r = keep_others(a, err);
 	for (size_t i = u->file_count; i < u->document_count; i++) /* of --secret and the URL */
 		a->next.documents[a->next.document_count++] = u->documents[i];
 	if (!r)
@@ -302,6 +333,40 @@ static int check_sources(const struct apply *a, struct err *err)
 
 /* ---- mounts ---- */
 
+/* A mount never moves. If one has the mount directory itself, that leaves no place for others. Returns that one, or NULL. */
+static const struct record_target *keep_places(struct apply *a)
+{
+	struct record *plan = &a->next.record;
+
+	for (struct record_target *t = plan->targets; t < plan->targets + plan->target_count; t++) {
+		const struct record_target *mounted = find_target(&a->u->record, t->dataset);
+
+		if (!mounted || strcmp(mounted->target, t->target) == 0)
+			continue;
+		term_line(stderr, "larder: note: %s stays at %s; a start with these Datasets mounts it at %s",
+			  t->dataset, mounted->target, t->target);
+		memcpy(t->target, mounted->target, sizeof t->target);
+		t->made = mounted->made;
+		if (!t->made) {
+			plan->targets[0] = *t;
+			plan->target_count = 1;
+			return plan->targets;
+		}
+	}
+	return NULL;
+}
+
+static int report_unmounted(const struct apply *a, const struct record_target *top, struct err *err)
+{
+	for (size_t i = 0; top && i < a->after.count; i++)
+		if (!find_spec(&a->before, a->after.names[i]))
+			return err_set(err, -EBUSY,
+				       "%s is added without a mount, because %s is mounted at %s itself; "
+				       "start larder up with both to mount each below it",
+				       a->after.names[i], top->dataset, top->target);
+	return 0;
+}
+
 /* Why the mount @t cannot stay, or NULL. */
 static const char *reason_to_unmount(const struct apply *a, const struct record_target *t)
 {
@@ -311,17 +376,14 @@ static const char *reason_to_unmount(const struct apply *a, const struct record_
 		return NULL;
 	if (!planned)
 		return "it is removed";
-	if (!t->made && planned->made)
-		return "several Datasets are mounted below that directory";
 	if (change_of(a, t->dataset) != CHANGE_LIVE || t->admits_group != planned->admits_group)
 		return "its sources, version, access, volume or write settings need a new mount";
 	return NULL;
 }
 
-static int unmount_changed(struct apply *a, struct err *err)
+static int check_holders(const struct apply *a, struct err *err)
 {
-	struct up *u = a->u;
-	int r = 0;
+	const struct up *u = a->u;
 
 	for (size_t i = 0; i < u->record.target_count; i++) {
 		const struct record_target *t = &u->record.targets[i];
@@ -337,6 +399,14 @@ static int unmount_changed(struct apply *a, struct err *err)
 				"nothing was changed: %s is in use, but must be unmounted from %s, because %s",
 				t->dataset, t->target, reason);
 	}
+	return 0;
+}
+
+static int unmount_changed(struct apply *a, struct err *err)
+{
+	struct up *u = a->u;
+	int r = 0;
+
 	for (size_t i = u->record.target_count; !r && i-- > 0;) {
 		const struct record_target t = u->record.targets[i];
 		if (!reason_to_unmount(a, &t) ||
@@ -359,9 +429,6 @@ static int mount_missing(struct up *u, const struct record *wanted, struct err *
 		struct err why = {0};
 		int r = mounted ? 0 : up_mount_add(u, t, &why);
 
-		if (mounted && strcmp(mounted->target, t->target) != 0)
-			term_line(stderr, "larder: note: %s stays at %s; the next start mounts it at %s",
-				  t->dataset, mounted->target, t->target);
 		if (r)
 			term_line(stderr, "larder: %s", err_words(&why, r));
 		if (r)
@@ -476,9 +543,25 @@ static void adopt(struct apply *a)
 	u->file_count = a->next.file_count;
 	for (size_t i = 0; i < u->file_count; i++)
 		u->documents[i].label = "(a file of larder apply)";
+}
+
+static void print_changes(const struct apply *a)
+{
+	const char *suffix = a->is_dry ? " (dry run)" : "";
+
+	for (size_t i = 0; i < a->after.count; i++) {
+		const struct dataset *now = find_spec(&a->before, a->after.names[i]), *next = a->after.all[i];
+		const char *what = !now                                         ? "created"
+				   : change_between(now, next) == CHANGE_DELETE ? "deleted and created again"
+				   : datasets_are_equal(now, next) && keeps_sources(a, now, next)
+					   ? "unchanged"
+					   : "configured";
+
+		term_line(stdout, "%s: %s%s", a->after.names[i], what, suffix);
+	}
 	for (size_t i = 0; i < a->before.count; i++)
 		if (!find_spec(&a->after, a->before.names[i]))
-			term_line(stdout, "%s: removed", a->before.names[i]);
+			term_line(stdout, "%s: removed%s", a->before.names[i], suffix);
 }
 
 static int change(struct apply *a, int peer, struct err *err)
@@ -493,8 +576,14 @@ static int change(struct apply *a, int peer, struct err *err)
 	int r = u->o->join || is_same ? 0 : check_changes(a, err);
 	if (!r && !u->o->join && !is_same)
 		r = check_sources(a, err);
-	if (!r)
-		r = unmount_changed(a, err);
+	const struct record_target *top = r ? NULL : keep_places(a);
+	if (r || (r = check_holders(a, err)) != 0)
+		return r;
+	if (a->is_dry) {
+		print_changes(a);
+		return report_unmounted(a, top, err);
+	}
+	r = unmount_changed(a, err);
 	if (!r && !is_same && (r = exchange(a, false, err)) != 0)
 		(void)!exchange(a, true, &(struct err){0});
 	u->asker_fd = peer;
@@ -504,8 +593,9 @@ static int change(struct apply *a, int peer, struct err *err)
 	}
 	if (!is_same)
 		adopt(a);
+	print_changes(a);
 	r = mount_missing(u, &a->next.record, err);
-	if (!r)
+	if (!r && (r = report_unmounted(a, top, err)) == 0)
 		term_line(stdout,
 			  is_same ? "instance %s has these files already" : "instance %s has the new files",
 			  u->o->name);
@@ -518,7 +608,7 @@ static void specs_done(struct specs *s)
 		(void)dataset_file_free(s->files[i]);
 }
 
-static int run(struct up *u, int peer, bool discards, struct err *err)
+static int run(struct up *u, int peer, uint32_t flags, struct err *err)
 {
 	CLEANUP(mem_free) void *memory = mem_calloc(1, sizeof(struct apply));
 	struct apply *a = memory;
@@ -526,7 +616,9 @@ static int run(struct up *u, int peer, bool discards, struct err *err)
 	if (!a)
 		return err_set(err, -ENOMEM, "out of memory");
 	a->u = u;
-	a->discards = discards;
+	a->discards = flags & UPGRADE_DISCARD;
+	a->keeps = flags & UPGRADE_KEEP;
+	a->is_dry = flags & UPGRADE_DRY_RUN;
 	a->next = *u;
 	a->next.document_count = a->next.file_count = a->next.record.target_count = 0;
 	a->next.record.targets = NULL;
@@ -556,7 +648,7 @@ static FILE *open_output(int fd)
 }
 
 /* The streams change and not their descriptors, which a daemon that is restarted meanwhile would inherit and keep open. */
-int up_apply(struct up *u, int peer, const int outputs[2], bool discards, struct err *err)
+int up_apply(struct up *u, int peer, const int outputs[2], uint32_t flags, struct err *err)
 {
 	FILE *const own[] = {stdout, stderr}, *const theirs[] = {open_output(outputs[0]),
 								 open_output(outputs[1])};
@@ -569,7 +661,7 @@ int up_apply(struct up *u, int peer, const int outputs[2], bool discards, struct
 		stdout = theirs[0];
 		stderr = theirs[1];
 		u->line = progress_line_on(stderr);
-		r = run(u, peer, discards, err);
+		r = run(u, peer, flags, err);
 		progress_line_clear(&u->line);
 		u->line = line;
 		stdout = own[0];

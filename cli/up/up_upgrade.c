@@ -290,10 +290,13 @@ void up_hear(struct up *u)
 		return;
 	ssize_t n = fd_recv(peer, &q, sizeof q, fds, &count);
 	bool is_known = n == (ssize_t)sizeof q && q.version == UPGRADE_VERSION;
-	bool applies = is_known && (q.flags & ~(uint32_t)UPGRADE_DISCARD) == UPGRADE_APPLY && count == 2;
+	bool applies =
+		is_known &&
+		(q.flags & ~(uint32_t)(UPGRADE_DISCARD | UPGRADE_KEEP | UPGRADE_DRY_RUN)) == UPGRADE_APPLY &&
+		count == 2;
 	if (applies) {
 		u->renewing = true;
-		int r = up_apply(u, peer, fds, q.flags & UPGRADE_DISCARD, &err);
+		int r = up_apply(u, peer, fds, q.flags, &err);
 		u->renewing = false;
 		say(peer, r ? UPGRADE_FAILED : UPGRADE_DONE, "%s",
 		    r ? err_words(&err, r) : "applied the files");

@@ -26,7 +26,9 @@ enum upgrade_flags {
 	/* `larder apply` in place of an upgrade. The request carries the caller's standard output and error. A message follows for
 	 * each file, with its name and a descriptor of its text, and then one with an empty name. No file: those of `larder up`. */
 	UPGRADE_APPLY = 2,
-	UPGRADE_DISCARD = 4, /* with that: --discard-pending */
+	UPGRADE_DISCARD = 4,  /* with that: --discard-pending */
+	UPGRADE_KEEP = 8,     /* with that: no --prune. An earlier release, which always prunes, refuses it */
+	UPGRADE_DRY_RUN = 16, /* with that: --dry-run */
 	UPGRADE_MOUNT =
 		8, /* `larder mount` in place of an upgrade, on `folder`. A struct mount_wish follows */
 	UPGRADE_UNMOUNT = 16, /* `larder unmount` of `folder` */

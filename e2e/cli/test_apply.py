@@ -16,7 +16,8 @@ def documents(origin):
                                          for name, extra in extras.items())
 
 
-def apply(instance, text, *options, check=0):
+def apply(instance, text, *options, check=0, prunes=True):
+    options = (*options, "--prune") if prunes else options
     done = subprocess.run([build_dir() / "bin/larder", "apply", "--instance", instance.name, "-f-", *options], input=text, text=True,
                           capture_output=True, check=False, timeout=200)
     assert done.returncode == check, done.stdout + done.stderr
@@ -45,16 +46,30 @@ def test_datasets_change_while_another_has_an_open_file(instance, documents):
     (mount / "new/written").write_bytes(b"x")
 
 
-def test_a_second_dataset_moves_the_first_once_it_is_idle(instance, documents):
+def test_only_prune_removes_and_a_dry_run_changes_nothing(instance, documents):
+    mount = instance.start(documents(a="", b='  access: {mode: "0440"}\n')).mount
+    changed = documents(a="  cache: {quota: 77Mi}\n", c="")
+    assert sorted(apply(instance, changed, "--dry-run").splitlines()) == [
+        "default/a: configured (dry run)", "default/b: removed (dry run)", "default/c: created (dry run)"]
+    assert sorted(os.listdir(mount)) == names(instance) == ["a", "b"]
+    with open(mount / "b/f", "rb") as held:
+        assert "default/b: unchanged" in apply(instance, changed, prunes=False)
+        assert "already" in apply(instance, changed, prunes=False)
+        assert held.read() == b"data"
+    assert sorted(os.listdir(mount)) == names(instance) == ["a", "b", "c"]
+    assert f"stays at {mount}/c" in apply(instance, documents(c='  access: {mode: "0440"}\n'))
+    assert os.listdir(mount) == ["c"]
+
+
+def test_a_second_dataset_does_not_move_the_first(instance, documents):
     mount = instance.start(documents(first="")).mount
     with open(mount / "f", "rb") as held:
-        said = apply(instance, documents(first="", second=""), check=1)
+        said = apply(instance, documents(second=""), check=1)
         assert f"pid {os.getpid()}" in said and "nothing was changed" in said
-        assert held.read() == b"data" and names(instance) == ["first"]
-    apply(instance, documents(first="", second=""))
-    assert [(mount / name / "f").read_bytes() for name in ("first", "second")] == [b"data"] * 2
-    assert f"stays at {mount}/first" in apply(instance, documents(first=""))
-    assert os.listdir(mount) == ["first"]
+        assert "default/second is added without a mount" in apply(instance, documents(second=""), check=1, prunes=False)
+        assert held.read() == b"data" and names(instance) == ["first", "second"] and os.listdir(mount) == ["f"]
+    assert f"at {mount}" in apply(instance, documents(second=""))
+    assert names(instance) == ["second"] and os.listdir(mount) == ["f"]
 
 
 def test_nothing_is_lost_without_discard_pending(origin, instance, documents):

@@ -82,11 +82,12 @@ def test_one_command_and_one_pod_read_a_private_bucket(world, cluster):
 
     space.kubectl("create", "rolebinding", "ann", "--clusterrole=admin", "--user=ann")
     printed = json.loads(create("data", "--dry-run"))
-    assert [one["kind"] for one in printed["items"]] == ["Secret", "RoleBinding", "Dataset"] and not space.all("secrets,datasets")
+    assert [one["kind"] for one in printed["items"]] == ["RoleBinding", "Dataset"] and not space.all("secrets,datasets")
     create("data")
     start(space, user("data"))
     assert space.sh("data", "cat /data/file") == "private"
-    assert "annotations" not in space.get("secret/data-keys")["metadata"]
+    metadata = space.get("secret/data-keys")["metadata"]
+    assert "annotations" not in metadata and metadata["ownerReferences"][0]["uid"] == space.get("dataset/data")["metadata"]["uid"]
     assert "Dataset data already exists" in create("data", check=False)
     space.apply(secret("other-keys"))
     assert "Secret other-keys already exists" in create("other", check=False)

@@ -250,7 +250,7 @@ class World:
                 dataset("empty", sources=[{"file": {"path": str(self.viewer.folder / "empty")}}]))
         if self.viewer.up_process:
             (self.viewer.folder / "dataset.yaml").write_text(text)
-            self.viewer.cli("apply", check=0)
+            self.viewer.cli("apply", "--prune", check=0)
         else:
             self.viewer.metrics_port = free_port()  # the first may be taken by now
             self.viewer.start(text)
