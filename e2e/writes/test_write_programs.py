@@ -227,6 +227,7 @@ def test_a_model_that_is_saved_onto_a_stored_name_makes_one_version(cluster, roo
         assert versions() == [3] and (roots[2] / "model.npy").read_bytes() == b"old"
         python(roots[1], "import gguf, numpy\ndef end(): pass\n" + SAVES[library])
         assert versions() == [(roots[2] / "model.npy").stat().st_size, 3]
+        (roots[0] / "model.npy").unlink()  # and with it the fragment
     finally:
         cluster.s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Suspended"})
 
