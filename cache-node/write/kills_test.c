@@ -397,6 +397,7 @@ static void deliver_an_upload_late(void)
 	world.store_never_stalls = true;
 	store_set("d/db", "rows", NULL, true);
 	world.delayed_key = "d/db-journal";
+	world.repeats_delayed = arrival && below(2); /* then the answered upload has the same tag */
 	save(enter(0), "d/db-journal", "hot");
 	flush_all();
 	const struct object answered = *object_at("d/db-journal");

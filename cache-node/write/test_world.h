@@ -27,6 +27,7 @@
 #include "common/namespace/policy.h"
 #include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
+#include "common/source/write/repeats.h"
 
 #ifndef NODES
 #define NODES 2u /* connected by test_pair.h; more by test_network.h */
@@ -90,6 +91,8 @@ static struct {
 	const char *conflicting_prefix; /* of keys for which every condition fails; NULL: none */
 	const char *delayed_key;        /* its next PUT times out, */
 	struct object delayed;          /* and is left here */
+	bool repeats_delayed;           /* the same call then sends it again, */
+	uint64_t repeats;               /* and counts that */
 	bool is_full;                   /* the store refuses new objects with ENOSPC */
 	const char *full_prefix;        /* the same only for these keys; NULL: none */
 	int64_t upload_ns_per_byte;
@@ -262,7 +265,9 @@ static int model_put(struct write_job *job, const struct source_body *body)
 		world.delayed_key = NULL;
 		world.delayed = o;
 		(void)snprintf(world.delayed.tag, sizeof o.tag, "%s", job->attributes.tag);
-		return write_fail(job, -ERR_UNREACHABLE, NULL);
+		if (!world.repeats_delayed)
+			return write_fail(job, -ERR_UNREACHABLE, NULL);
+		world.repeats++;
 	}
 	if (!r && (r = send_request(job, VERB_PUT)) == 0)
 		return change_object(job, &o);
@@ -438,6 +443,7 @@ WRAP(datasets_next_removed_node);
 WRAP(datasets_node_stopped_ns);
 WRAP(source_clean_uploads);
 WRAP(pending_flush);
+WRAP(source_count_repeats);
 WRAP(fsync);
 WRAP(syncfs);
 WRAP(fdatasync);
@@ -653,6 +659,11 @@ int __wrap_pending_flush(UNUSED struct node_dataset *d, const char *path, Larder
 		return r;
 	CHECK((reply->status = larder__v1__write_status__unpack(nullptr, 0, (const uint8_t *)"")) != nullptr);
 	return 0;
+}
+
+uint64_t __wrap_source_count_repeats(void)
+{
+	return world.repeats;
 }
 
 int __wrap_source_clean_uploads(UNUSED const struct source_writer *w, UNUSED int64_t age_ns,

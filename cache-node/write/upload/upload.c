@@ -16,6 +16,7 @@
 #include "common/base/mem.h"
 #include "common/message.h"
 #include "common/source/link_object.h"
+#include "common/source/write/repeats.h"
 
 #define RESENT_BYTES_MAX   (UINT64_C(1) << 20)
 #define SMALL_UPLOAD_BYTES (UINT64_C(1) << 20) /* up to which round trips decide the time */
@@ -219,6 +220,7 @@ static int send_file(struct upload *u)
 	NsReply at = *u->content->reply;
 	at.path = u->change->path;
 	upload_tag(u->volume, &at, n->version, tag);
+	uint64_t repeats = source_count_repeats();
 	int r = send_content(&(struct send_request){.content = u->content,
 						    .writer = &u->writer,
 						    .key = u->key,
@@ -235,6 +237,8 @@ static int send_file(struct upload *u)
 	if (n->size <=
 	    SOURCE_PART_BYTES) /* a larger one may have completed an earlier upload, with that one's tag */
 		u->uploaded.upload_ns = store_upload_ns(u->volume, u->change->path, u->restored_ns, tag);
+	if (source_count_repeats() != repeats)
+		u->finish.time_ns = u->uploaded.upload_ns;
 	if (!u->content->sent_old_rights)
 		report_attributes(u, n);
 	return 0;

@@ -62,9 +62,11 @@ static void replace_change(struct txn *t, const char *path, const NsChange *afte
 	index_change(t, after, txn_has(t, NS_INDEX_DELTAS) ? before : NULL, 1);
 	scopes_count(t, before, after);
 	cut_collect(t, before, after);
-	if (before && before->joint &&
-	    !(after && after->joint && after->joint->content == before->joint->content))
-		version_release(t, &(NsVersion){.inode = before->joint->content});
+	const NsVersion claimed = {NS_INIT(version),
+				   .inode = before && before->joint ? before->joint->content : 0};
+
+	if (claimed.inode && !(after && after->joint && after->joint->content == claimed.inode))
+		version_release(t, &claimed);
 }
 
 void change_save(struct txn *t, const NsChange *c)

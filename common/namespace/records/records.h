@@ -315,6 +315,12 @@ bool unanswered_take(struct txn *t, const char *path, int64_t upload_ns);
 /* The upload that began at @upload_ns is in the store. With 0, it may be any. */
 void unanswered_note_answer(struct txn *t, const char *path, int64_t upload_ns);
 
+/* An upload has succeeded, but one of its requests got no answer. That counts as unanswered once its object is gone. */
+void unanswered_note_repeat(struct txn *t, const char *path, int64_t upload_ns);
+
+/* The object at @path was deleted, or replaced by the upload of @upload_ns. */
+void unanswered_note_replacement(struct txn *t, const char *path, int64_t upload_ns);
+
 /* Scan all records; delete the one at @s if it is old enough. */
 struct scan unanswered_scan(const struct txn *t);
 void unanswered_sweep(struct txn *t, const struct scan *s);

@@ -80,6 +80,28 @@ static void forget(struct txn *t, struct key k)
 	t->totals->unanswered--;
 }
 
+/* While the store has the object of such an upload, nothing may take that for a late one. So its time waits in another record. */
+static const char *path_of_repeat(struct txn *t, const char *path)
+{
+	return txn_printf(t, "%s//", path);
+}
+
+void unanswered_note_repeat(struct txn *t, const char *path, int64_t upload_ns)
+{
+	unanswered_note(t, path_of_repeat(t, path), upload_ns);
+}
+
+void unanswered_note_replacement(struct txn *t, const char *path, int64_t upload_ns)
+{
+	const NsUnanswered *repeat = t->totals->unanswered ? find(t, path_of_repeat(t, path)) : nullptr;
+
+	if (!repeat || !repeat->n_periods || repeat->periods[0] == upload_ns)
+		return;
+	forget(t, key_of(t, path_of_repeat(t, path)));
+	unanswered_note(t, path, t->now);
+	splice(t, path, find(t, path), 0, 0, (int64_t[]){repeat->periods[0], repeat->periods[0]}, 2);
+}
+
 void unanswered_note_answer(struct txn *t, const char *path, int64_t upload_ns)
 {
 	if (upload_ns)

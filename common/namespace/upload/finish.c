@@ -244,8 +244,13 @@ static void note_answers(struct txn *t, const NsChange *c)
 {
 	Larder__Ns__Request__Outcome outcome = t->q->outcome;
 	const NsInode *a = t->q->attributes;
+	bool knows_store = outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND);
 
-	if ((outcome == NS_OUTCOME(DONE) || outcome == NS_OUTCOME(FOUND)) && a->object)
+	if (knows_store)
+		unanswered_note_replacement(t, c->path, a->upload_ns);
+	if (outcome == NS_OUTCOME(DONE) && t->q->time_ns && !c->parks)
+		unanswered_note_repeat(t, c->path, t->q->time_ns);
+	if (knows_store && a->object)
 		unanswered_note_answer(t, c->path, a->upload_ns);
 	else if (c->action == NS_ACTION(CHECK) && !c->parks && !*c->marks &&
 		 (outcome == NS_OUTCOME(UNCHANGED) || outcome == NS_OUTCOME(FOUND)))

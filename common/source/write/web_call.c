@@ -12,6 +12,7 @@
 #include "common/source/web/http_url.h"
 #include "common/source/web/xml_fields.h"
 #include "common/source/write/description.h"
+#include "common/source/write/repeats.h"
 
 enum {
 	CHUNK_BYTES = 256 << 10,
@@ -517,6 +518,13 @@ static void waiter_done(struct waiter *w)
 	(void)pthread_mutex_destroy(&w->lock);
 }
 
+static thread_local uint64_t repeats;
+
+uint64_t source_count_repeats(void)
+{
+	return repeats;
+}
+
 int web_call_run(const struct write_job *job, struct web_call *call)
 {
 	struct waiter waiter;
@@ -532,6 +540,7 @@ int web_call_run(const struct write_job *job, struct web_call *call)
 	} while (rc == -ERR_UNREACHABLE && slot.has_moved &&
 		 (source = source_successor(source, SOURCE_MOVES)));
 	waiter_done(&waiter);
+	repeats += slot.uncertain;
 	if (write_driver_of(job)->observe)
 		write_driver_of(job)->observe(job->writer->source, call);
 	return rc;
