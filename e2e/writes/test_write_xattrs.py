@@ -110,7 +110,7 @@ def test_an_object_with_much_metadata_takes_only_what_fits(instance, origin):
     assert attributes(restart_empty(instance, yaml) / "f") == {"user.a": b"x" * 100}
 
 
-def test_a_mode_that_the_object_has_no_room_for_fails_one_flush(instance, origin):
+def test_a_mode_that_the_object_has_no_room_for_fails_each_flush_once(instance, origin):
     origin.put("other", b"")
     for name in "fg":
         origin.request("PUT", f"/bucket/{name}", b"1", {"x-amz-meta-notes": "n" * 1900})
@@ -120,6 +120,8 @@ def test_a_mode_that_the_object_has_no_room_for_fails_one_flush(instance, origin
     for name in "fg":
         assert f"{name}: the store has no room for its mode" in instance.cli("flush", f"data:/{name}", check=1).stderr
     assert "\nlost " in instance.cli("pending", check=0).stdout
+    instance.cli("flush", "data:/f", check=0)
+    assert "no room" in instance.cli("flush", "data", check=1).stderr
     flush(instance)
 
 
