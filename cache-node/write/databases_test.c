@@ -205,6 +205,7 @@ static struct fiber *start_program(void)
 	if (below(2))
 		world_use_delegations();
 	world.check = note_stored_state;
+	fibers.current->group = 0; /* or it would end with the worker of node 0 */
 	return fiber_start(1, run_program, nullptr);
 }
 
