@@ -18,12 +18,12 @@ TRINO, PRESTO = "476", "0.284"
 
 
 def python_environment(build: pathlib.Path, name: str) -> pathlib.Path:
-    """@name is engines, training, tensorflow, airflow, tables, spark or lightning."""
+    """@name is engines, training, tensorflow, airflow, tables, spark, spark4 or lightning."""
     requirements = EXAMPLES / ("requirements.txt" if name == "engines" else f"requirements-{name}.txt")
     if name == "tables":
         requirements = ROOT / "e2e/gateway/tables-requirements.txt"
-    elif name == "spark":
-        requirements = ROOT / "bench/spark-requirements.txt"
+    elif name in ("spark", "spark4"):
+        requirements = ROOT / f"bench/{name}-requirements.txt"
     elif name == "lightning":
         requirements = ROOT / "bench/lightning-requirements.txt"
     subprocess.run(["sh", ROOT / "mk/venv.sh", build, name, requirements], check=True)

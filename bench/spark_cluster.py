@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import signal
 import subprocess
 import urllib.request
@@ -15,7 +16,7 @@ from typing import Any
 
 import peer_cluster
 import programs
-from engine_programs import ROOT, maven, python_environment
+from engine_programs import ROOT, class_path, maven, python_environment
 from peer_cluster import Cluster, until
 
 KEYS = ("spark", "spark-secret")
@@ -23,6 +24,7 @@ GATEWAY_PORT, METRICS_PORT, MASTER_PORT = 7072, 7073, 7077
 S3A = ("org.apache.hadoop:hadoop-aws:3.3.4", "com.amazonaws:aws-java-sdk-bundle:1.12.262")
 TABLE_FORMATS = ("org.apache.iceberg:iceberg-spark-runtime-3.5_2.12:1.9.2", "io.delta:delta-spark_2.12:3.3.2",
                  "io.delta:delta-storage:3.3.2")
+S3A_OF_SPARK_4, DELTA_4 = "org.apache.hadoop:hadoop-aws:3.5.0", "io.delta:delta-spark_4.2_2.13:4.4.1"
 QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
 SETTINGS = {
     "spark.hadoop.fs.s3a.impl": "dev.larder.hadoop.LarderFileSystem",
@@ -44,11 +46,11 @@ def connector_jar(build: pathlib.Path) -> pathlib.Path:
 
 
 @contextlib.contextmanager
-def larder_cluster(build: pathlib.Path, folder: pathlib.Path, name: str, disk: str) -> Iterator[Cluster]:
+def larder_cluster(build: pathlib.Path, folder: pathlib.Path, name: str, disk: str, *more: str) -> Iterator[Cluster]:
     """Three nodes with gateways, and a store."""
     (folder / "keys").write_text(f"AWS_ACCESS_KEY_ID={KEYS[0]}\nAWS_SECRET_ACCESS_KEY={KEYS[1]}\n")
     options = ["--s3", f"127.0.0.1:{GATEWAY_PORT}", "--s3-keys", str(folder / "keys"), "--metrics", f"127.0.0.1:{METRICS_PORT}"]
-    with peer_cluster.cluster(build, folder, name, 3, disk, options) as c:
+    with peer_cluster.cluster(build, folder, name, 3, disk, [*options, *more]) as c:
         c.start_store()
         yield c
 
@@ -101,11 +103,18 @@ def store_requests(c: Cluster) -> int:
 class Spark:
     """Creating the object installs Spark, and start() runs it until the cluster ends."""
 
-    def __init__(self, build: pathlib.Path, artifacts: Sequence[str] = ()) -> None:
-        self.python = python_environment(build, "spark") / "bin/python"
+    def __init__(self, build: pathlib.Path, artifacts: Sequence[str] = (), major: int = 3) -> None:
+        self.major = major
+        self.python = python_environment(build, "spark" if major == 3 else "spark4") / "bin/python"
         self.home = next(self.python.parents[1].glob("lib/*/site-packages/pyspark"))
-        self.jdk = programs.debian_jdk()
-        self.jars = [connector_jar(build), *map(maven, (*S3A, *artifacts))]
+        if major == 3:
+            self.jdk, jars = programs.debian_jdk(), list(map(maven, (*S3A, *artifacts)))
+        else:
+            self.jdk = pathlib.Path(shutil.which("java") or "java").resolve().parents[1]
+            own = {jar.name.rpartition("-")[0] for jar in self.home.glob("jars/*.jar")}
+            needed = map(pathlib.Path, class_path(S3A_OF_SPARK_4, *artifacts).split(":"))
+            jars = [jar for jar in needed if jar.name.rpartition("-")[0] not in own]
+        self.jars = [connector_jar(build), *jars]
         self.seconds = 0.0  # of the last statement
 
     def start(self, c: Cluster, settings: Mapping[str, str], jvm_options: str = "") -> None:
@@ -114,7 +123,8 @@ class Spark:
         master = f"spark://{first.host}:{MASTER_PORT}"
 
         def spawn(node: peer_cluster.Node, words: Sequence[object], **more: Any) -> "subprocess.Popen[str]":
-            env = {"PATH": os.defpath, "HOME": str(self.folder), "SPARK_HOME": str(self.home), "SPARK_SCALA_VERSION": "2.12",
+            env = {"PATH": os.defpath, "HOME": str(self.folder), "SPARK_HOME": str(self.home),
+                   "SPARK_SCALA_VERSION": "2.12" if self.major == 3 else "2.13",
                    "SPARK_LOCAL_IP": node.host, "SPARK_LOCAL_HOSTNAME": node.host, "SPARK_LOCAL_DIRS": str(self.folder),
                    "JAVA_HOME": str(self.jdk), "PYSPARK_PYTHON": str(self.python), "AWS_EC2_METADATA_DISABLED": "true",
                    "JAVA_TOOL_OPTIONS": f"{jvm_options} -Djava.io.tmpdir={self.folder}"}
@@ -131,9 +141,9 @@ class Spark:
             spawn(node, [*daemon, "org.apache.spark.deploy.worker.Worker", "--cores", 1, "--memory", "2g", "--work-dir",
                          self.folder / node.host, master])
         until("Spark's workers", lambda: (self.folder / "log").read_text().count("Successfully registered with master") == 3, 600)
-        class_path = ":".join(map(str, self.jars))
-        all_settings = {**SETTINGS, "spark.master": master, "spark.cores.max": "3", "spark.executor.extraClassPath": class_path,
-                        "spark.driver.extraClassPath": class_path, "spark.hadoop.hadoop.tmp.dir": str(self.folder),
+        jars = ":".join(map(str, self.jars))
+        all_settings = {**SETTINGS, "spark.master": master, "spark.cores.max": "3", "spark.executor.extraClassPath": jars,
+                        "spark.driver.extraClassPath": jars, "spark.hadoop.hadoop.tmp.dir": str(self.folder),
                         "spark.hadoop.fs.s3a.endpoint": f"http://${{env.SPARK_LOCAL_IP}}:{GATEWAY_PORT}", **settings}
         self.driver = spawn(first, [self.python, ROOT / "bench/spark_sql.py", *map("=".join, all_settings.items())],
                             stdin=subprocess.PIPE, stdout=subprocess.PIPE)

@@ -1,4 +1,7 @@
-"""Real Spark on three nodes, with and without the connector jar (make test SUITE=engines). One session serves all tests."""
+"""Real Spark on three nodes, with and without the connector jar (make test SUITE=engines).
+
+One session of each release serves all tests. Spark 4 reaches the gateways over TLS.
+"""
 import contextlib
 import os
 import pathlib
@@ -15,9 +18,11 @@ from peer_cluster import document
 from relay import Relay
 from spark_cluster import KEYS, Spark
 from test_gateway import client
+from web import make_certificates, openssl
 
 pytestmark = pytest.mark.heavy
 JAR, PLAIN = "s3a", "s3"
+ONLY_SPARK_3 = "this is tested with Spark 3"
 ROWS = "SELECT id, id % 3 AS part, string(id * 7) AS text FROM range(0, 3000, 1, 3)"
 TOTALS = "SELECT part, count(*), sum(id), max(text) FROM {} GROUP BY part ORDER BY part"
 
@@ -38,18 +43,33 @@ def start_release(c):
     return f"http://{c.host}:7172"
 
 
-@pytest.fixture(scope="module")
-def session():
-    spark = Spark(build_dir(), spark_cluster.TABLE_FORMATS)
+def trust_gateways(c, jdk):
+    """Renews their certificate for their addresses, which are known only now. Returns the JVM's option."""
+    (c.folder / "ext").write_text("subjectAltName=" + ",".join(f"IP:{node.host}" for node in c.nodes))
+    openssl(c.folder, "x509", "-req", "-in", "server.csr", "-CA", "ca.pem", "-CAkey", "ca.key", "-days", "2", "-extfile", "ext",
+            "-out", "renewed.pem")
+    (c.folder / "renewed.pem").rename(c.folder / "server.pem")
+    subprocess.run([jdk / "bin/keytool", "-importcert", "-noprompt", "-file", "ca.pem", "-keystore", "trust.jks", "-storetype", "JKS",
+                    "-storepass", "changeit"], cwd=c.folder, check=True)
+    return f"-Djavax.net.ssl.trustStore={c.folder}/trust.jks"
+
+
+@pytest.fixture(scope="module", params=[3, 4], ids=["spark3", "spark4"])
+def session(request):
+    uses_tls = request.param == 4
+    spark = Spark(build_dir(), spark_cluster.TABLE_FORMATS if request.param == 3 else [spark_cluster.DELTA_4], request.param)
     with contextlib.ExitStack() as stack:
         folder = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
         folder.chmod(0o755)
-        c = stack.enter_context(spark_cluster.larder_cluster(build_dir(), folder, f"e2e-{os.getpid()}-spark", "1Gi"))
+        make_certificates(folder)
+        (folder / "server.key").chmod(0o644)
+        tls = ["--s3-tls-cert", f"{folder}/server.pem", "--s3-tls-key", f"{folder}/server.key"] if uses_tls else []
+        c = stack.enter_context(spark_cluster.larder_cluster(build_dir(), folder, f"e2e-{os.getpid()}-spark", "1Gi", *tls))
         (folder / "minio").mkdir()
         minio = c.stack.enter_context(real_stores.minio(folder / "minio", KEYS, c.host))
         client(minio, KEYS).create_bucket(Bucket="real-minio")
-        c.others = {name: c.stack.enter_context(Relay(url, host=c.host))
-                    for name, url in (("real-minio", minio), ("released", start_release(c)))}
+        servers = {"real-minio": minio} | ({"released": start_release(c)} if spark.major == 3 else {})
+        c.others = {name: c.stack.enter_context(Relay(url, host=c.host)) for name, url in servers.items()}
         settings = {
             "spark.sql.files.maxPartitionBytes": "32m",
             "spark.locality.wait": "600s",  # else the result would depend on how busy this machine is
@@ -57,10 +77,12 @@ def session():
             "spark.sql.catalog.spark_catalog": "org.apache.spark.sql.delta.catalog.DeltaCatalog",
             "spark.databricks.delta.snapshotPartitions": "1",
             **{f"spark.hadoop.fs.s3a.bucket.{name}.endpoint": relay.url for name, relay in c.others.items()}}
-        for scheme in (JAR, PLAIN):
+        for scheme in (JAR, PLAIN) if spark.major == 3 else ():
             settings |= {f"spark.sql.catalog.{scheme}": "org.apache.iceberg.spark.SparkCatalog",
                          f"spark.sql.catalog.{scheme}.type": "hadoop", f"spark.sql.catalog.{scheme}.warehouse": f"{scheme}://lake/iceberg"}
-        spark.start(c, settings, spark_cluster.QUICK_JVM)
+        if uses_tls:
+            settings["spark.hadoop.fs.s3a.endpoint"] = f"https://${{env.SPARK_LOCAL_IP}}:{spark_cluster.GATEWAY_PORT}"
+        spark.start(c, settings, f"{spark_cluster.QUICK_JVM} {trust_gateways(c, spark.jdk) if uses_tls else ''}")
         spark_cluster.add_dataset(c, "lake", write={"mode": "WriteBack"}, cache={"span": "32Mi"})
         spark_cluster.add_dataset(c, "output", write={"mode": "WriteThrough"})
         yield c, spark
@@ -76,12 +98,16 @@ def test_tasks_run_where_their_data_is_and_it_is_cached_once(session):
     c.nodes[0].cli("load", "spanned", "--cluster")
     for _ in range(3):
         assert spark.scan(f"{JAR}://spanned/table") == [[6 * 20 * 128, 6 * 20 << 20]]
-    assert spark_cluster.crossed_bytes(c, "spanned") <= table_bytes / 10
+    crossed = spark_cluster.crossed_bytes(c, "spanned")
+    print(f"{crossed} of {3 * table_bytes} bytes crossed nodes")
+    assert crossed <= (3 * table_bytes / 100 if spark.major == 4 else table_bytes / 10)
     assert table_bytes <= spark_cluster.held_bytes(c) - held <= table_bytes * 1.1
 
 
 def test_a_write_needs_fewer_calls_and_no_more_of_the_store(session):
     c, spark = session
+    if spark.major == 4:
+        pytest.skip(ONLY_SPARK_3)
     costs = {}
     for name in (f"{JAR}://output/first", f"{JAR}://output/jar", f"{PLAIN}://output/plain"):
         calls, requests = spark_cluster.gateway_calls(c), spark_cluster.store_requests(c)
@@ -96,6 +122,8 @@ def test_a_write_needs_fewer_calls_and_no_more_of_the_store(session):
 @pytest.mark.parametrize("kind", ["parquet", "delta", "iceberg"])
 def test_a_table_has_the_same_rows_with_and_without_the_jar(session, kind):
     c, spark = session
+    if (kind, spark.major) == ("iceberg", 4):
+        pytest.skip("Iceberg has no runtime for Spark 4.2")
 
     def name(scheme):
         return f"{scheme}.db.rows" if kind == "iceberg" else f"{kind}.`{scheme}://lake/{kind}`"
@@ -113,6 +141,8 @@ def test_a_table_has_the_same_rows_with_and_without_the_jar(session, kind):
 @pytest.mark.parametrize("server", ["real-minio", "released"])
 def test_other_servers_get_no_rename_and_keep_the_output(session, server):
     c, spark = session
+    if spark.major == 4:
+        pytest.skip(ONLY_SPARK_3)
     spark.write_eight_files(f"{JAR}://{server}/out")
     assert spark.sql(f"SELECT count(*), sum(id) FROM parquet.`{JAR}://{server}/out`") == [[80000, 80000 * 79999 // 2]]
     log = c.others[server].log
