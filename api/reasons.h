@@ -160,8 +160,8 @@
 	  "A grant without a scope has got `scope: Claims`, because its Dataset holds several namespaces' claims.",              \
 	  "Set `scope: Dataset` if its namespaces are meant to see all files.")                                                  \
 	X(NestedMount, 1,                                                                                                        \
-	  "The pod mounts a volume inside a Dataset. Linux detaches it when the name below it changes.",                         \
-	  "Restart the pod if the mount is gone. `spec.version` or an `overlay` volume keeps it.")                               \
+	  "The pod mounts a volume inside a writable Dataset. Linux detaches it when the name below it changes.",                \
+	  "Restart the pod if the mount is gone. Mount that volume outside the Dataset.")                                        \
 	X(Warming, 0, "The pod's scheduling gate waits for what the message names.",                                             \
 	  "`kubectl get dataloads`")                                                                                             \
 	X(Warm, 0, "The pod's data is cached, and its scheduling gate is removed.", "")                                          \

@@ -107,7 +107,12 @@ enum mounter_op {
 	/* Mounts a read-only directory on `path`, with the empty subdirectories that `path2` lists, separated by slashes. Each of
 	 * those is then a place for BIND. UNBIND takes it away. 0 also if there is such a mount. */
 	MOUNTER_TREE = 25,
+	/* -> fds: a file with the paths in the session that something is mounted on, in the mount namespace of any process. Each
+	 * is relative and ends with a NUL; the file is cut at MOUNTER_COVERED_BYTES. Other requests are served meanwhile. */
+	MOUNTER_COVERED = 26,
 };
+
+#define MOUNTER_COVERED_BYTES (16u << 20)
 
 #define MOUNTER_DESCRIPTORS_MAX 4096u
 

@@ -330,6 +330,19 @@ int mounter_holds_file(struct mounter_client *c, const uint8_t *session, uint32_
 	return r;
 }
 
+int mounter_covered(struct mounter_client *c, const uint8_t *session, int64_t timeout_ns, char **ret,
+		    size_t *ret_len, struct err *err)
+{
+	CLEANUP(fd_close) int fd = -1;
+	int r = begin_soon(c, MOUNTER_COVERED, session, err);
+
+	if (r)
+		return r;
+	c->deadline_ns = clock_mono_ns() + timeout_ns;
+	r = finish(c, nothing, &fd, 1, err);
+	return r ? r : fd_read_all(fd, MOUNTER_COVERED_BYTES, ret, ret_len);
+}
+
 int mounter_thread_workload(struct mounter_client *c, const uint8_t *session, uint32_t thread, char *ret,
 			    size_t size)
 {

@@ -141,4 +141,8 @@ MUST_CHECK int mounter_list(struct mounter_client *c, size_t first,
 			    uint8_t ret[MOUNTER_LIST_MAX][MOUNTER_SESSION_BYTES], size_t *ret_total,
 			    struct err *err);
 
+/* The paths of the session that something is mounted on, each with a NUL; the caller frees *ret. 0 or -errno with a message. */
+MUST_CHECK int mounter_covered(struct mounter_client *c, const uint8_t *session, int64_t timeout_ns,
+			       char **ret, size_t *ret_len, struct err *err);
+
 #endif

@@ -290,6 +290,7 @@ struct cache_read {
 	bool for_job;  /* with @for_peer: its fetches have a job's priority ... */
 	bool is_local; /* ... and that job runs on this node, where it has yielded to readers already */
 	bool lend; /* done() gives @iov to a system call and looks at no byte of it: what lies in memory is not copied before */
+	bool is_probe; /* with @prefetch: it starts the fetch of a reader's first read, which counts in its place */
 	/* Exactly once, perhaps before cache_read_start() returns. status 0: all @length bytes stand in @iov, valid until
 	 * done() returns. Else -EACCES, -ESTALE, -EIO, -ETIMEDOUT, -ECANCELED and words. */
 	void (*done)(struct cache_read *r, int status, const struct iovec *iov, int iov_count,

@@ -8,8 +8,7 @@
 #include "api/larder/v1/master.pb-c.h"
 
 enum dataset_use {
-	USE_MOUNT, /* that follows new versions; to be noted just before each heartbeat, as is the next */
-	USE_NESTED_MOUNT, /* one with another mount inside it, which a new version could detach */
+	USE_MOUNT,   /* that follows new versions; to be noted just before each heartbeat */
 	USE_REQUEST, /* for the newest version: to the gateway, or of a first use that has stopped waiting */
 	USE_KINDS
 };

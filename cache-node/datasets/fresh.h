@@ -26,4 +26,8 @@ MUST_CHECK int node_dataset_await_fresh(struct node_dataset *d, const struct fre
 bool node_dataset_gateway_must_wait(struct node_dataset *d);
 void node_dataset_gateway_wait(struct node_dataset *d, int64_t began_ns);
 
+/* Whether a version after @shown exists or is being made, or a read has started a sync that begins before @until_ns. Never if the
+ * spec names a version. */
+bool node_dataset_expects_version(struct node_dataset *d, uint64_t shown, int64_t until_ns);
+
 #endif

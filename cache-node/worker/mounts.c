@@ -16,6 +16,7 @@
 
 #include "cache-node/datasets/auto_sync.h"
 #include "cache-node/datasets/channel.h"
+#include "cache-node/datasets/fresh.h"
 #include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/base/farewell.h"
 #include "cache-node/fuse/readonly/profile.h"
@@ -23,7 +24,6 @@
 #include "cache-node/fuse/writable/spool.h"
 #include "cache-node/vfs/dataset.h"
 #include "cache-node/vfs/live.h"
-#include "cache-node/worker/mount_table.h"
 #include "cache-node/write/walks.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
@@ -57,7 +57,7 @@ struct mount_point {
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
-	atomic_bool is_behind; /* its open files hold as many versions as it can have */
+	atomic_bool is_behind; /* session_switch() was busy */
 };
 
 /* A mount that was kept and cannot be served. It stays, so that no empty folder is seen, until another is published there. */
@@ -79,7 +79,6 @@ struct mounts {
 	pthread_mutex_t threads_lock; /* guards threads */
 	pthread_cond_t threads_ended;
 	uint32_t threads;                   /* that end a mount or wait for its last user */
-	struct mount_table table;           /* only for mounts_note_uses() */
 	_Atomic int64_t impatient_until_ns; /* till then nobody waits for a session to end */
 	struct task catch_up;               /* of the mounts that are behind */
 };
@@ -121,7 +120,6 @@ struct mounts *mounts_free(struct mounts *m)
 	(void)pthread_mutex_unlock(&m->threads_lock);
 	CHECK(list_empty(&m->list));
 	end_unserved(m, NULL);
-	mount_table_done(&m->table);
 	(void)pthread_rwlock_destroy(&m->lock);
 	(void)pthread_mutex_destroy(&m->threads_lock);
 	(void)pthread_cond_destroy(&m->threads_ended);
@@ -222,6 +220,13 @@ static bool view_reads_directly(void *ctx)
 	const struct mount_point *p = ctx;
 
 	return node_dataset_current_spec(p->dataset, NULL)->volume.direct_reads;
+}
+
+static bool view_expects_version(void *ctx, uint64_t shown, int64_t until_ns)
+{
+	const struct mount_point *p = ctx;
+
+	return node_dataset_expects_version(p->dataset, shown, until_ns);
 }
 
 static void view_ended(void *ctx, struct session *s)
@@ -335,6 +340,7 @@ static int start_session(struct mount_point *p, int dev_fd, int memory_fd, struc
 		.view = {.fs = vfs_dataset_init(&p->vfs, p->dataset),
 			 .ended = view_ended,
 			 .reads_directly = view_reads_directly,
+			 .expects_version = view_expects_version,
 			 .asks_for_large_reads = view_reads_directly(p),
 			 .ctx = p,
 			 .uid = access->uid,
@@ -890,19 +896,11 @@ void mounts_spoiled(struct mounts *m, const struct hash256 *object)
 
 void mounts_note_uses(struct mounts *m)
 {
-	bool is_read = false;
-
 	(void)pthread_rwlock_rdlock(&m->lock);
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
-		if (p->busy || p->volume || p->is_pinned)
-			continue;
-		if (!is_read)
-			mount_table_refresh(&m->table);
-		is_read = true;
-		node_dataset_note_use(p->dataset, mount_table_has_below(&m->table, p->target)
-							  ? USE_NESTED_MOUNT
-							  : USE_MOUNT);
+		if (!p->busy && !p->volume && !p->is_pinned)
+			node_dataset_note_use(p->dataset, USE_MOUNT);
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
 }

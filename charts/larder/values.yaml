@@ -234,7 +234,7 @@ peerCache:
   handoverRate: "auto"
 
 mounter:
-  # Run larder-mounter in the host's PID namespace, so that writable mounts can tell which process closes a file and whether it was killed.
+  # Run larder-mounter in the host's PID namespace, so that syncs spare the mounts of pods, and writable mounts can tell who closes a file.
   hostPID: true
   # Resource requests and limits of larder-mounter, the only privileged pod.
   resources: {"requests": {"cpu": "10m", "memory": "16Mi"}, "limits": {"memory": "256Mi"}}

@@ -195,8 +195,6 @@ static const char *following_text(const Larder__V1__DatasetStatus *d)
 {
 	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__NEVER)
 		return "; spec.sync.interval is 0s, so only larder sync picks up later changes";
-	if (d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
-		return "; a mount inside it suspends automatic syncs, so only larder sync picks up later changes";
 	return "";
 }
 
@@ -221,7 +219,7 @@ static void print_next_sync(const Larder__V1__DatasetStatus *d)
 	int64_t left_s = (d->next_sync_ns - clock_wall_ns()) / NS_PER_S;
 	char left[16];
 
-	if (!d->next_sync_ns || d->following == LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED)
+	if (!d->next_sync_ns)
 		return;
 	if (left_s > 0)
 		(void)printf("  next sync in %s%s%s; larder sync starts one at once\n",

@@ -1,5 +1,5 @@
 /*
- * Reports mounts inside a Dataset. When the name below one changes, Linux detaches it without telling anybody.
+ * Reports mounts inside a writable Dataset. When the name below one changes, Linux detaches it without telling anybody.
  */
 #include <fcntl.h>
 #include <string.h>
@@ -14,6 +14,7 @@ struct scan {
 	const struct record *record;
 	struct up_nested *before; /* those of the last scan that have not been found again */
 	struct up_nested *now;
+	bool is_writable[RECORD_TARGETS_MAX]; /* of the targets, which come first in the table */
 };
 
 struct up_nested {
@@ -21,11 +22,15 @@ struct up_nested {
 	char point[];
 };
 
-static bool is_nested(const struct record *record, const char *point)
+static bool is_nested(struct scan *s, const struct mount_entry *m)
 {
+	const struct record *record = s->record;
+
 	for (size_t i = 0; i < record->target_count; i++) {
-		const char *rest = text_after(point, record->targets[i].target);
-		if (rest && *rest == '/')
+		const char *rest = text_after(m->point, record->targets[i].target);
+		if (rest && !*rest)
+			s->is_writable[i] = !m->read_only;
+		if (rest && *rest == '/' && s->is_writable[i])
 			return true;
 	}
 	return false;
@@ -36,7 +41,7 @@ static void visit(void *ctx, const struct mount_entry *m)
 	struct scan *s = ctx;
 	struct up_nested **link = &s->before;
 
-	if (!is_nested(s->record, m->point))
+	if (!is_nested(s, m))
 		return;
 	while (*link && strcmp((*link)->point, m->point) != 0)
 		link = &(*link)->next;
@@ -50,7 +55,7 @@ static void visit(void *ctx, const struct mount_entry *m)
 		memcpy(one->point, m->point, strlen(m->point) + 1);
 		log_write(
 			LOG_WARN,
-			"a mount inside a Dataset is detached when its name changes; pin spec.version or use --overlay",
+			"a mount inside a writable Dataset is detached when another client changes its name",
 			LOG_STR("path", m->point), NULL);
 	}
 	one->next = s->now;

@@ -167,6 +167,28 @@ static void a_namespace_has_only_its_own_ids(UNUSED void **state)
 	}
 }
 
+static void mount_points_are_named_by_their_path_in_the_session(UNUSED void **state)
+{
+	char table[] = "1 0 8:1 / / rw - ext4 /dev/sda rw\n"
+		       "2 1 0:50 / /data ro - fuse.larder larder ro\n"
+		       "3 2 8:1 /own /data/a\\040b/config rw - ext4 /dev/sda rw\n"
+		       "4 3 0:9 / /data/a\\040b/config rw - tmpfs tmpfs rw\n"
+		       "5 1 0:50 /llama//deleted /model ro - fuse.larder larder ro\n"
+		       "6 5 0:9 / /model/out rw - tmpfs tmpfs rw\n"
+		       "7 1 0:500 / /other ro - fuse.larder larder ro\n"
+		       "8 7 0:9 / /other/x rw - tmpfs tmpfs rw\n"
+		       "9 2 0:9 / /data rw - tmpfs tmpfs rw\n"
+		       "10 2 0:9";
+	static const char want[] = "a b/config\0llama/out";
+	char got[64] = "";
+	FILE *out = fmemopen(got, sizeof got, "w");
+
+	assert_int_equal(covered_in_table(table, 50, out), 0);
+	assert_int_equal(ftell(out), sizeof want);
+	assert_int_equal(fclose(out), 0);
+	assert_memory_equal(got, want, sizeof want);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -175,6 +197,7 @@ int main(void)
 		cmocka_unit_test(paths_with_dots_or_without_end_are_not_clean),
 		cmocka_unit_test(a_path_is_below_its_root_only_at_a_component),
 		cmocka_unit_test(a_mark_tells_whose_a_mount_is),
+		cmocka_unit_test(mount_points_are_named_by_their_path_in_the_session),
 		cmocka_unit_test(a_namespace_has_only_its_own_ids),
 		cmocka_unit_test(what_only_looks_like_a_mark_is_nobodys),
 		cmocka_unit_test(a_session_is_found_by_its_owner_alone),

@@ -41,8 +41,7 @@ static const char *parse_mark(const char *source, uint8_t *session)
 	return *source == ':' ? source + 1 : NULL;
 }
 
-/* The kernel writes blanks, backslashes and '#' as a backslash and three octal digits. */
-static void unescape(char *text)
+void mountinfo_unescape(char *text)
 {
 	char *to = text;
 
@@ -86,9 +85,9 @@ bool mark_read(char *line, uid_t owner, struct marked_mount *ret)
 	ret->minor = (uint32_t)strtoul(fields[2] + MIN(strlen(fields[2]), 2u), &end, 10);
 	if (strncmp(fields[2], "0:", 2) != 0 || *end || fields[3][0] != '/')
 		return false;
-	unescape(source);
-	unescape(fields[3]);
-	unescape(fields[4]);
+	mountinfo_unescape(source);
+	mountinfo_unescape(fields[3]);
+	mountinfo_unescape(fields[4]);
 	ret->noexec = strstr(fields[5], ",noexec") != NULL;
 	ret->root = fields[3];
 	ret->path = fields[4];

@@ -1,7 +1,7 @@
 /*
  * Lines of mountinfo: the source and the path in them are whatever somebody mounted.
  *
- * Decoders: csi-driver/mounter/marks.c
+ * Decoders: csi-driver/mounter/marks.c csi-driver/mounter/covered.c
  */
 #include <stdint.h>
 #include <stdlib.h>
@@ -24,6 +24,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	if (mark_read(line, 0, &m) && mark_format(m.session, m.socket, mark) == 0 &&
 	    strlen(mark) != strlen(m.socket) + sizeof "larder::" - 1 + 2 * sizeof m.session)
 		abort();
+	memcpy(line, data, size);
+	FILE *nowhere = fopen("/dev/null", "we");
+	if (nowhere) {
+		(void)!covered_in_table(line, 50, nowhere);
+		(void)fclose(nowhere);
+	}
 	free(line);
 	return 0;
 }

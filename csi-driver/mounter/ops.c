@@ -104,6 +104,7 @@ static const struct operation {
 	[MOUNTER_CLAIM_OPENER] = {start_opener, NO_SESSION, 0},
 	[MOUNTER_HOLDS_FILE] = {describe_thread, OWN_SESSION, 0},
 	[MOUNTER_TREE] = {mount_tree, NO_SESSION, 0},
+	[MOUNTER_COVERED] = {describe_thread, OWN_SESSION, 0},
 };
 
 static int run(struct mounter *m, struct exchange *x)

@@ -146,6 +146,8 @@ static const int calls[] = {
 	SYS_flock, SYS_fallocate, SYS_pwrite64, SYS_mknodat,
 	/* openers.c */
 	SYS_socketpair, SYS_setfsuid, SYS_setfsgid, SYS_setgroups,
+	/* covered.c */
+	SYS_readlinkat, SYS_memfd_create, SYS_mremap,
 	/* memory and threads */
 	SYS_mmap, SYS_munmap, SYS_mprotect, SYS_madvise, SYS_brk, SYS_futex, SYS_clone, SYS_clone3,
 	SYS_set_robust_list, SYS_rseq, SYS_rt_sigprocmask, SYS_sched_getaffinity, SYS_exit, SYS_exit_group,

@@ -23,6 +23,7 @@
 #include <stdatomic.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <sys/stat.h>
 #include <sys/types.h>
 
@@ -160,6 +161,17 @@ struct marked_mount {
 
 /* Reads a line of mountinfo, which it takes apart. False: not a mount that a mounter of @owner made for a session. */
 MUST_CHECK bool mark_read(char *line, uid_t owner, struct marked_mount *ret);
+
+/* In place. The kernel writes blanks, backslashes and '#' as a backslash and three octal digits. */
+void mountinfo_unescape(char *text);
+
+/* ---- covered.c ---- */
+
+/* Writes the paths on the device 0:@minor that are mount points in @table, a mountinfo file that it takes apart. 0 or -ENOMEM. */
+MUST_CHECK int covered_in_table(char *table, uint32_t minor, FILE *out);
+
+/* The answer to MOUNTER_COVERED; the caller closes it. 0 or -errno. */
+MUST_CHECK int covered_find(uint32_t minor, int *ret_fd);
 
 /* ---- session.c ---- */
 

@@ -23,7 +23,7 @@
 struct query {
 	struct client *client;
 	int peer;
-	uint32_t thread, group;
+	uint32_t thread, group; /* no thread: the question is which names are covered */
 	bool wants_user, wants_workload;
 	const char *pod_logs; /* may be NULL */
 	uint64_t inode;       /* not 0: the question is whether the thread holds this file, */
@@ -285,11 +285,14 @@ static void query_free(struct query *q)
 
 static void answer(struct query *q)
 {
-	q->reply.status = q->inode            ? describe_descriptors(q, &q->reply.value)
+	CLEANUP(fd_close) int fd = -1;
+
+	q->reply.status = !q->thread          ? covered_find(q->minor, &fd)
+			  : q->inode          ? describe_descriptors(q, &q->reply.value)
 			  : q->wants_workload ? describe_workload(q, q->reply.path)
 			  : q->wants_user     ? describe_user(q->thread, q->group, &q->reply)
 					      : describe(q->thread, &q->reply.value);
-	(void)!fd_send(q->peer, &q->reply, sizeof q->reply, NULL, 0); /* the client may have given up */
+	(void)!fd_send(q->peer, &q->reply, sizeof q->reply, &fd, fd >= 0); /* the client may have given up */
 	query_free(q);
 }
 
@@ -335,7 +338,7 @@ int describe_thread(struct mounter *m, struct exchange *x)
 {
 	struct client *client = &m->clients[x->client];
 
-	if (!x->request->arg || x->request->arg > INT32_MAX)
+	if (!x->request->arg != (x->request->op == MOUNTER_COVERED) || x->request->arg > INT32_MAX)
 		return refuse(x, -EINVAL, "not a thread id");
 	if (x->request->op == MOUNTER_HOLDS_FILE && !x->request->arg2)
 		return refuse(x, -EINVAL, "not an inode number");

@@ -1,6 +1,5 @@
 """When a read-only Dataset is listed. versions/simulation_test.c has the rules; these tests show that the programs follow them."""
 import os
-import subprocess
 import time
 
 import pytest
@@ -11,7 +10,7 @@ from harness import s3_dataset, wait_for
 from web import web_dataset
 
 SPECS = {"data": "", "lookup": "  sync: {mode: Lookup}\n", "never": "  sync: {interval: 0s}\n", "pinned": "  version: 1\n",
-         "nested": "", "still": ""}
+         "still": ""}
 
 
 # docs/semantics.md#a-listed-dataset-changes-only-by-a-sync
@@ -30,21 +29,17 @@ def test_a_mounted_dataset_follows_its_bucket_unless_it_is_told_not_to(origin, i
     (origin.root / "other").mkdir()
     instance.start("---\n".join(s3_dataset(origin.endpoint, name, "other" if name == "still" else "bucket", extra)
                                 for name, extra in SPECS.items()))
-    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", instance.mount / "nested/dir"], check=True)
-    try:
-        root = instance.mount / "data"
-        origin.delete("step-1/shard")
-        origin.put("latest", b"new")
-        wait_for("the upload to hold back a sync", is_held_back, 150)
-        assert sorted(os.listdir(root)) == ["dir", "latest", "step-1"] and versions()["data"] == 1
-        wait_for("automatic syncs", lambda: versions()["data"] == versions()["lookup"] == 2, 90)
-        wait_for("the mount to follow", lambda: sorted(os.listdir(root)) == ["dir", "latest", "step-2"])
-        assert (root / "latest").read_bytes() == b"new"
-        assert versions() == {"data": 2, "lookup": 2, "never": 1, "pinned": 1, "nested": 1, "still": 1}
-        status = instance.cli("status", check=0).stdout
-        assert "spec.sync.interval is 0s" in status and "suspends automatic syncs" in status and "next sync in" in status
-    finally:
-        subprocess.run(["umount", instance.mount / "nested/dir"], check=False)
+    root = instance.mount / "data"
+    origin.delete("step-1/shard")
+    origin.put("latest", b"new")
+    wait_for("the upload to hold back a sync", is_held_back, 150)
+    assert sorted(os.listdir(root)) == ["dir", "latest", "step-1"] and versions()["data"] == 1
+    wait_for("automatic syncs", lambda: versions()["data"] == versions()["lookup"] == 2, 90)
+    wait_for("the mount to follow", lambda: sorted(os.listdir(root)) == ["dir", "latest", "step-2"])
+    assert (root / "latest").read_bytes() == b"new"
+    assert versions() == {"data": 2, "lookup": 2, "never": 1, "pinned": 1, "still": 1}
+    status = instance.cli("status", check=0).stdout
+    assert "spec.sync.interval is 0s" in status and "next sync in" in status
 
 
 def test_a_dataset_with_the_interval_0s_is_not_listed_for_a_new_quota(instance, folder):

@@ -147,16 +147,14 @@ def test_a_read_error_clears_without_another_reader(origin, instance):
     assert status(instance)["read_errors"] == before
 
 
-def test_a_nested_mount_is_reported_when_the_kernel_detaches_it(origin, instance, folder):
+def test_a_mount_inside_a_writable_dataset_is_reported(origin, instance, folder):
     origin.put("config", b"stored")
     (folder / "own").write_bytes(b"own")
-    path = instance.start(s3_dataset(origin.endpoint)).mount / "config"
+    path = instance.start(s3_dataset(origin.endpoint, extra="  write: {mode: WriteBack}\n")).mount / "config"
     subprocess.run(["mount", "--bind", folder / "own", path], check=True)
-    wait_for("the warning", lambda: "pin spec.version" in instance.output())
+    wait_for("the warning", lambda: "a mount inside a writable Dataset" in instance.output())
     assert "is gone" not in instance.output()
-    origin.put("config", b"changed")
-    instance.cli("sync", "data", check=0)
-    wait_for("the new file", lambda: read(path) == b"changed")
+    subprocess.run(["umount", path], check=True)
     wait_for("the report", lambda: re.search(f"inside a Dataset is gone.*{path}", instance.output()))
 
 

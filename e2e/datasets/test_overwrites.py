@@ -98,8 +98,8 @@ class FromVersitygw:
 class Race:
     """Each object is read once while it changes; what was read is told by its checksum."""
 
-    def __init__(self, store, mount):
-        self.store, self.mount = store, mount
+    def __init__(self, store, mount, pinned):
+        self.store, self.mount, self.pinned = store, mount, pinned
         self.sums = {i: {} for i in range(OBJECTS)}
 
     def fill(self):
@@ -131,7 +131,7 @@ class Race:
             change(index)
         changed = None
         try:
-            with open(self.mount / name(index), "rb", buffering=0) as f:
+            with open((self.mount if index % 2 else self.pinned) / name(index), "rb", buffering=0) as f:
                 data = f.read(PIECE)
                 changed = writer.submit(change, index) if index % 3 else None
                 if index % 3 == 1:
@@ -175,9 +175,10 @@ def store(request, folder):
 
 # docs/semantics.md#a-read-never-mixes-two-versions-of-an-object
 def test_objects_that_change_while_they_are_read_are_never_a_mix(store, instance):
-    race = Race(store, instance.mount)
+    race = Race(store, instance.mount, instance.folder / "pinned")
     race.fill()
-    instance.start(store.yaml)
+    race.pinned.mkdir()
+    instance.start(store.yaml).cli("mount", "data@1", race.pinned, check=0)
     with concurrent.futures.ThreadPoolExecutor(READERS) as readers, concurrent.futures.ThreadPoolExecutor(READERS) as writer:
         results = list(readers.map(lambda i: race.read(i, writer), range(OBJECTS)))
     counts = collections.Counter(results)

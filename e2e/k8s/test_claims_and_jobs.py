@@ -103,7 +103,7 @@ def gateway_address(cluster):
     return f"{service['clusterIP']}:{service['ports'][0]['port']}"
 
 
-def test_a_gated_pod_starts_warm_and_is_told_of_its_nested_mount(cluster, store):
+def test_a_gated_pod_starts_warm_and_keeps_its_nested_mount(cluster, store):
     space = cluster.space("gated")
     job = pod("job", claim("data"), "n3", schedulingGates=[{"name": "larder.dev/warm"}])
     job["spec"]["volumes"].append({"name": "own", "configMap": {"name": "own"}})
@@ -117,42 +117,10 @@ def test_a_gated_pod_starts_warm_and_is_told_of_its_nested_mount(cluster, store)
         assert space.sh("job", "cat /data/config /data/weights") == "ownweights"
     finally:
         store.release()
-    read_only(store, space, {"config": "changed"})
+    read_only(store, space, {"config": "changed", "new": ""})
     cluster.kubectl("larder", "sync", "gated/data")
-    space.told("job", "/data/config is mounted inside")
-    space.kubectl("delete", "pods", "--all", "--wait=false")
-
-
-def test_the_pods_of_a_job_share_a_pin_that_ends_with_it(cluster, store):
-    def tags():
-        return cluster.kubectl("larder", "tag", "pinned/data")
-
-    def rank(number):
-        name = wait_for("a rank", lambda: [one["metadata"]["name"] for one in space.all("pods", "-l", "job-name=train")
-                                           if one["metadata"]["name"] not in ranks], SOON)[0]
-        ranks.append(name)
-        space.wait(f"pod/{name}")
-        return space.sh(ranks[number], "ls /data").split()
-
-    space, ranks = cluster.space("pinned"), []
-    dataset = read_only(store, space, {"a": "1"})
-    dataset["spec"] |= {"sync": {"interval": "0s"}, "volume": {"pin": True}}
-    follower = pod("follower", claim("data"), "n2")
-    follower["metadata"]["annotations"] = {"larder.dev/pin": "false"}
-    start(space, dataset, pod("server", claim("data"), "n2"), follower)
-    space.apply({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "train"},
-                 "spec": {"template": {"spec": pod("", claim("data"), restartPolicy="Never")["spec"]}}})
-    assert rank(0) == ["a"]
-    read_only(store, space, {"b": "2"})
-    cluster.kubectl("larder", "sync", "pinned/data")
-    wait_for("the pod that follows", lambda: space.sh("follower", "ls /data").split() == ["a", "b"], SOON)
-    space.kubectl("patch", "job/train", "-p", json.dumps({"spec": {"parallelism": 2}}))
-    assert rank(1) == space.sh("server", "ls /data").split() == ["a"]
-    start(space, pod("later", claim("data"), "n2"))
-    assert space.sh("later", "ls /data").split() == ["a", "b"]
-    assert tags().count("pin-job-") == 1
-    space.kubectl("delete", "job/train")
-    wait_for("the pin to end", lambda: "pin-job-" not in tags(), 3 * SOON)
+    wait_for("the new version", lambda: "new" in space.sh("job", "ls /data"), SOON)
+    assert space.sh("job", "cat /data/config") == "own"
     space.kubectl("delete", "pods", "--all", "--wait=false")
 
 

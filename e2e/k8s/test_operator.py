@@ -896,20 +896,34 @@ def test_the_deletion_of_a_directory_can_be_stopped(plane, start, rescue):
 
 def test_datasets_share_the_list_of_pods_with_nested_mounts(plane, start):
     operator, space, names = start(), plane.namespace(), ["a", "b", "c"]
-    pods, source = f"/api/v1/namespaces/{space}/pods", plane.folder / space
-    write(source / "first", b"1")
+    pods = f"/api/v1/namespaces/{space}/pods"
     plane.kube.make(f"/api/v1/namespaces/{space}/serviceaccounts", "reader")
     for name in names:
-        plane.until(plane.make(space, "Dataset", name, sources=[{"file": {"path": str(source)}}]), "Ready")
         one = pod(name, {"csi": {"driver": "csi.larder.dev", "volumeAttributes": {"dataset": name}}}, serviceAccountName="reader")
         one["spec"]["volumes"].append({"name": "own", "emptyDir": {}})
         one["spec"]["containers"][0]["volumeMounts"].append({"name": "own", "mountPath": "/data/own"})
         plane.kube.ask("POST", pods, one)
-    write(source / "second", b"2")
-    plane.kube.kubectl("-n", space, "annotate", "datasets", "--all", "larder.dev/sync-request=1")
+    for name in names:
+        plane.make(space, "Dataset", name, write={"mode": "Scratch"})
     slowly("the warnings", lambda: plane.all(f"/apis/events.k8s.io/v1/namespaces/{space}/events"),
            lambda events: {one["regarding"]["name"] for one in events if one["reason"] == "NestedMount"} == set(names))
     assert 0 < sum(one.path == pods for one in operator.proxy.requests) < len(names)
+
+
+def test_the_pin_of_a_job_ends_with_it(plane, start):
+    def tags():
+        return {tag.name for tag in plane.at_master(space)[0][0].tags}
+
+    start()
+    space, asks = plane.namespace(), plane.api[0]
+    plane.until(plane.dataset(space, "data"), "Ready")
+    template = {"spec": pod("", {"emptyDir": {}}, restartPolicy="Never")["spec"]}
+    uid = plane.kube.make(f"/apis/batch/v1/namespaces/{space}/jobs", "train", spec={"template": template})["metadata"]["uid"]
+    newest = plane.at_master(space)[0][0].newest
+    for name in "run-42", f"pin-job-{uid}", "pin-job-deleted":
+        plane.operator.change("PutTag", asks.PutTagRequest(dataset=f"{space}/data", name=name, config=newest.config,
+                                                           automatic={"limit": 8, "ttl_ns": 10**13}))
+    assert slowly("the pin to end", tags, lambda found: "pin-job-deleted" not in found) == {f"pin-job-{uid}", "run-42"}
 
 
 def test_a_backup_is_stored_although_the_claims_cannot_be_listed(plane, folder):

@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+import uuid
 
 import pytest
 
@@ -67,6 +68,23 @@ def test_a_pinned_pod_keeps_its_version_without_a_tag(world):
     subprocess.run(["umount", pinned.path], check=True)
     assert os.listdir(pinned.publish()) == ["a"] and not tags(world, "pins")
     assert is_refused(refusal(pod("yes").publish), CODE.INVALID_ARGUMENT, "larder.dev/pin")
+
+
+def test_the_pods_of_a_job_share_a_pin(world):
+    def rank(job):
+        one = Pod(world, {"dataset": "ranks"})
+        owner = {"apiVersion": "batch/v1", "kind": "Job", "name": "train", "uid": job, "controller": True}
+        world.kube.ask("PATCH", f"/api/v1/namespaces/vision/pods/{one.name}", {"metadata": {"ownerReferences": [owner]}})
+        return sorted(os.listdir(one.publish()))
+
+    first, second = str(uuid.uuid4()), str(uuid.uuid4())
+    create(world, "ranks", "  volume: {pin: true}\n")
+    follower = Pod(world, {"dataset": "ranks"}, {"larder.dev/pin": "false"}).publish()
+    assert rank(first) == ["a"]
+    write(world.folder / "ranks/b", b"b")
+    wait_for("the next version", (follower / "b").exists, PATIENCE_S)
+    assert rank(first) == ["a"] and rank(second) == ["a", "b"]
+    assert set(tags(world, "ranks")) == {f"pin-job-{first}", f"pin-job-{second}"}
 
 
 def test_each_namespace_has_its_own_automatic_tags(world):

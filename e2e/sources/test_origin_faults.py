@@ -52,14 +52,18 @@ def read_all(path):
 def test_each_fault_ends_in_right_bytes_or_one_clean_error(origin, instance):
     contents = put_objects(origin)
     instance.start(s3_dataset(origin.endpoint, source="      timeout: 3s\n"))
+    (instance.folder / "pinned").mkdir()
+    instance.cli("mount", "data@1", instance.folder / "pinned", check=0)
     for name, fault, want in FAULTS:
         origin.fault(match=name, **fault)
+        # On a mount that follows, the open would wait for the pause after the sync that the 404 has started.
+        top = instance.folder / "pinned" if want == errno.ESTALE and name != "404" else instance.mount
         begin = time.monotonic()
         if want is None:
             assert read_all(instance.mount / name) == contents[name], name
         else:
             with pytest.raises(OSError) as caught:
-                read_all(instance.mount / name)
+                read_all(top / name)
             assert caught.value.errno == want, (name, errno.errorcode[caught.value.errno])
         took = time.monotonic() - begin
         assert took < DEADLINE + SLACK, (name, took)

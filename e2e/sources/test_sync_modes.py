@@ -90,7 +90,7 @@ def test_open_files_listings_and_waiting_lookups_survive_kills_and_syncs(store, 
 @both_modes
 def test_an_open_file_never_gets_the_bytes_of_its_successor(store, instance, mode):
     instance.start(dataset(store, mode))
-    store.objects["d/file"] = b"one"
+    store.objects["d/file"] = b"one" * (2 << 20)  # the open fetches its start
     assert sorted(os.listdir(instance.mount / "d")) == ["file", "old"]
     with open(instance.mount / "d/file", "rb", buffering=0) as f:
         store.objects["d/file"] = b"two"

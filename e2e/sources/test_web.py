@@ -197,18 +197,9 @@ def test_a_wrong_checksum_is_found_after_a_read_of_the_footer(web, instance):
 def test_without_etag_the_time_and_size_are_the_validator(web, instance):
     (web.www / "a").write_bytes(b"old" * 1000)
     os.utime(web.www / "a", (1000000000, 1000000000))
-    instance.start(web_dataset(f"{web.url}/noetag/", extra="  sync: {interval: 2s}\n"))
+    instance.start(web_dataset(f"{web.url}/noetag/"))
     (web.www / "a").write_bytes(b"new" * 1000)
-    with pytest.raises(OSError) as caught:
-        (instance.mount / "a").read_bytes()
-    assert caught.value.errno == errno.ESTALE
-
-    def new():
-        try:
-            return (instance.mount / "a").read_bytes() == b"new" * 1000
-        except OSError:
-            return False
-    wait_for("the next sync", new)
+    assert (instance.mount / "a").read_bytes() == b"new" * 1000 and instance.json("status")["datasets"][0]["version"] == 2
 
 
 def test_without_any_validator_status_warns(web, instance):
@@ -223,7 +214,7 @@ def test_without_any_validator_status_warns(web, instance):
 def test_a_file_replaced_after_the_listing_is_stale(web, instance, index):
     (web.www / "a").write_bytes(b"a" * 100)
     os.utime(web.www / "a", (1000000000, 1000000000))
-    instance.start(web_dataset(f"{web.url}/{index}/"))
+    instance.start(web_dataset(f"{web.url}/{index}/", extra="  version: 1\n"))
     (web.www / "a").write_bytes(b"b" * 100)
     with pytest.raises(OSError) as caught:
         (instance.mount / "a").read_bytes()

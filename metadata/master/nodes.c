@@ -176,7 +176,7 @@ static void give_turns(struct service *s, const Larder__V1__HeartbeatRequest *q,
 	reply->turns = q->n_followed ? mem_calloc(q->n_followed, sizeof(Larder__V1__SyncTurn *)) : NULL;
 	for (size_t i = 0; reply->turns && i < MIN(q->n_followed, FOLLOWED_MAX); i++) {
 		Larder__V1__SyncTurn *turn = q->followed[i];
-		if (turn->suspends)
+		if (turn->suspends) /* a node of 0.6, whose syncs would detach a mount */
 			sync_turns_suspend(&s->sync_turns, turn->dataset, now_ns, SYNC_SUSPEND_NS);
 		else if (sync_turns_claim(&s->sync_turns, turn->dataset, q->incarnation, now_ns,
 					  &turn->wait_ns))

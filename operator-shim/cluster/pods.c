@@ -10,12 +10,11 @@
 #define COMPLAINT_NS (180 * NS_PER_S) /* a kubelet that still waits has said so again by then */
 #define STARTED_NS   (60 * NS_PER_S)  /* since a pod got its volumes, while that is news */
 #define PAUSE_NS     (5 * NS_PER_S)   /* between two lists of the pods of one dataset */
-#define NESTED_NS \
-	(600 * NS_PER_S) /* between two looks for nested mounts in a dataset that changes without versions */
-#define SHARED_NS   (20 * NS_PER_S) /* for which all datasets share a list of pods with nested mounts */
-#define CALL_NS     (10 * NS_PER_S)
-#define SCHEDULE_NS (10 * NS_PER_S)
-#define TOLD_MAX    50 /* pods that are told at a time: nothing else is done meanwhile */
+#define NESTED_NS    (600 * NS_PER_S) /* between two looks for nested mounts in a writable dataset */
+#define SHARED_NS    (20 * NS_PER_S)  /* for which all datasets share a list of pods with nested mounts */
+#define CALL_NS      (10 * NS_PER_S)
+#define SCHEDULE_NS  (10 * NS_PER_S)
+#define TOLD_MAX     50 /* pods that are told at a time: nothing else is done meanwhile */
 
 /* The larder-csi pods on @node, as a list owned by the caller. */
 static int list_drivers(struct controller *c, const char *node, cJSON **ret, struct err *err)
@@ -144,9 +143,9 @@ static int warn_of_nested_mount(void *ctx, const cJSON *pod, const cJSON *volume
 			continue;
 		(void)snprintf(
 			note, sizeof note,
-			"%.300s is mounted inside dataset %s, now at version %llu; a change of that name in the dataset "
+			"%.300s is mounted inside the writable dataset %s; a change of that name in the dataset "
 			"detaches the mount until the container restarts",
-			path, t->w->dataset, (unsigned long long)json_number(t->w->object, "status.version"));
+			path, t->w->dataset);
 		tell(t, pod, "NestedMount", note);
 	}
 	return 0;
@@ -191,19 +190,14 @@ static int list_nested_pods(struct controller *c, const char *namespace_, const 
 	return r;
 }
 
-/* The kernel detaches what is mounted on a name that it must forget, and tells nobody. Without versions that can be at any time. */
+/* On a writable mount, the kernel detaches what is mounted on a name that another node changes, and tells nobody. */
 static void check_nested_mounts(struct controller *c, struct work *w)
 {
-	uint64_t version = json_number(w->object, "status.version");
-	bool is_live = json_at(w->object, "spec.write") || json_is(w->object, "spec.sync.mode", "Lookup") ||
-		       json_is(w->object, "spec.sync.mode", "OnDemand");
-	bool has_changed = version > 1 && version != w->memo->pods_version;
 	int64_t now_ns = clock_mono_ns();
 
-	if (!has_changed && !is_live)
+	if (!json_at(w->object, "spec.write"))
 		return;
-	/* By then, every list from before the change has expired. */
-	int64_t due_ns = now_ns + (has_changed ? SHARED_NS : NESTED_NS);
+	int64_t due_ns = now_ns + (w->memo->has_checked_pods ? NESTED_NS : SHARED_NS);
 	if (!w->memo->pods_due_ns || due_ns < w->memo->pods_due_ns)
 		w->memo->pods_due_ns = due_ns;
 	int64_t wait_ns = w->memo->pods_due_ns - now_ns;
@@ -213,7 +207,7 @@ static void check_nested_mounts(struct controller *c, struct work *w)
 	w->memo->pods_due_ns = 0;
 	if (users_each_listed(c, w->dataset, list_nested_pods, warn_of_nested_mount,
 			      &(struct telling){c, w, 0}) == 0)
-		w->memo->pods_version = version;
+		w->memo->has_checked_pods = true;
 }
 
 void pods_tell(struct controller *c, struct work *w)

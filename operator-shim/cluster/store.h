@@ -36,7 +36,7 @@ struct memo {
 	char *homes; /* owned: the names of those nodes, each ended by a line break; NULL: not known yet */
 	int64_t pods_told_ns; /* of a dataset: when its pods were last looked at for the next */
 	bool has_pods_to_tell; /* a node has published it since without passthrough, or without a way to its store */
-	uint64_t pods_version;       /* of a dataset: the one whose pods were checked for nested mounts */
+	bool has_checked_pods;       /* of a dataset: for nested mounts */
 	int64_t pods_due_ns;         /* the next such check; 0: none is planned */
 	int64_t pins_due_ns;         /* of a dataset: when to look for the Jobs of its pins again */
 	uint64_t volumes_generation; /* of a dataset: the one for which its volumes were reconciled */

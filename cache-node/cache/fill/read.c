@@ -29,6 +29,8 @@
 #include "common/source/rates.h"
 #include "common/workload.h"
 
+#define PROBE_NS (3 * NS_PER_S) /* a first read so soon after its probe shares the probe's timeout */
+
 static uint64_t read_end(const struct cache_read *r)
 {
 	return r->offset + r->length;
@@ -136,6 +138,10 @@ static void read_done(struct cache_object *o, struct cache_read *r, const struct
 		      int64_t started_ns)
 {
 	struct cache *c = o->cache;
+	if (r->is_probe) {
+		r->done(r, 0, iov, count, NULL);
+		return;
+	}
 	(void)atomic_fetch_add(&c->counters.read_bytes, r->length);
 	if (is_for_reader(r)) {
 		(void)atomic_fetch_add(&c->datasets[o->dataset].served_bytes, r->length);
@@ -531,8 +537,18 @@ static bool refuses_read(const struct cache_object *o, struct cache_read *r)
 	return true;
 }
 
+static void count_read(struct cache_object *o, const struct cache_read *r, unsigned sizing_flags, bool hit)
+{
+	struct cache *c = o->cache;
+
+	sampler_record(o, r->offset, r->length, sizing_flags);
+	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, r->length);
+	if (hit && is_for_reader(r))
+		(void)atomic_fetch_add(&c->datasets[o->dataset].local_bytes, r->length);
+}
+
 /* One try of a read: true when it was answered or parked. */
-static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
+static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now, bool was_probed)
 {
 	struct cache *c = o->cache;
 	struct answer a;
@@ -546,10 +562,13 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 	bool hit = answer_gather(o, r, &a);
 	unsigned flags = (is_for_reader(r) ? 0u : SIZING_FOR_PEER) | (o->streamed ? SIZING_STREAMED : 0u);
 	bool expired = !hit && just_expired(o, now) && (o->expired_patient || !is_patient(r));
-	bool wasteful = is_for_reader(r) && partial_reads_note(o, r, hit);
+	bool was_here = hit && !(was_probed && !r->offset);
+	if (r->is_probe && !hit)
+		o->probed_ns = now;
+	bool wasteful = (is_for_reader(r) || r->is_probe) && partial_reads_note(o, r, hit || was_probed);
 	bool is_filling = !expired && (!hit || !object_is_sealed(o));
-	bool loads_model = is_for_reader(r) && weights_note_read(o, r, hit);
-	bool runs_library = !hit && is_for_reader(r) && libraries_note_miss(o, r);
+	bool loads_model = is_for_reader(r) && weights_note_read(o, r, was_here);
+	bool runs_library = !was_here && is_for_reader(r) && libraries_note_miss(o, r);
 	if (is_filling) {
 		if (!r->prefetch || workload_current)
 			o->workload = workload_claim();
@@ -568,14 +587,9 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now)
 			(void)fetch_resume_buffer_waiters(c);
 	}
 	(void)pthread_mutex_unlock(&o->lock);
-	bool answered = true;
-	sampler_record(o, range.offset, range.length, flags);
-	(void)atomic_fetch_add(hit ? &c->counters.hit_bytes : &c->counters.miss_bytes, range.length);
-	if (hit) {
-		if (is_for_reader(r))
-			(void)atomic_fetch_add(&c->datasets[o->dataset].local_bytes, r->length);
-		answered = answer_serve(o, r, &a, now);
-	}
+	if (!range.is_probe)
+		count_read(o, &range, flags, was_here);
+	bool answered = !hit || answer_serve(o, r, &a, now);
 	fetch_launch(&launch);
 	if (is_filling && is_for_reader(&range) && shuffled_rows_note(o, &range, hit))
 		prefetcher_report(PREFETCH_ROWS, o);
@@ -597,16 +611,19 @@ void cache_read_start(struct cache_object *o, struct cache_read *r)
 	CHECK(r->length <= READ_MAX);
 	CHECK(r->offset <= o->size && r->length <= o->size - r->offset);
 	int64_t now = clock_mono_ns();
+	int64_t probed_ns = o->probed_ns && is_for_reader(r) ? atomic_exchange(&o->probed_ns, 0) : 0;
+	if (probed_ns && now - probed_ns < PROBE_NS && (!r->offset || !cache_object_cached_bytes(o)))
+		now = probed_ns;
 	r->object = o;
 	r->deadline_ns = now + o->timeout_ns;
 	atomic_store(&o->used_ns, clock_wall_ns());
-	(void)atomic_fetch_add(&o->cache->counters.reads, 1);
+	(void)atomic_fetch_add(&o->cache->counters.reads, !r->is_probe);
 	if (r->length == 0) {
 		r->done(r, 0, NULL, 0, NULL);
 		return;
 	}
 	(void)cache_ref(o); /* done() may put the caller's last reference */
-	while (!read_try(o, r, now))
+	while (!read_try(o, r, now, probed_ns != 0))
 		; /* each failed try dropped a bad block: the next is a miss */
 	(void)cache_put(o);
 }

@@ -62,6 +62,7 @@ struct cache_object {
 	atomic_bool awaited;           /* cache_await() */
 	atomic_bool is_benchmarked;    /* cache_count_as_benchmark() */
 	atomic_bool guessed;           /* it is loaded for somebody who is expected, and did not come yet */
+	atomic_int_fast64_t probed_ns; /* when cache_read.is_probe missed, until a reader comes; else 0 */
 	atomic_int_fast64_t used_ns;   /* last use, since 1970 */
 	atomic_int_fast64_t rested_ns; /* nobody had it open since then; since 1970; 0: not known */
 	int64_t noted_ns; /* the same as the log of its tier has it; file_lock, then table.lock */

@@ -12,9 +12,8 @@ struct auto_sync {
 	_Atomic int64_t used_until_ns[USE_KINDS];
 	struct list waiting;   /* of struct waiting_use */
 	int64_t turn_until_ns; /* 0: another node has the turn, or none */
-	bool is_followed;      /* at the last heartbeat, as the next */
-	bool is_suspended;
-	bool has_failed; /* the dataset's error is that of an automatic sync */
+	bool is_followed;      /* at the last heartbeat */
+	bool has_failed;       /* the dataset's error is that of an automatic sync */
 };
 
 static struct auto_sync *auto_sync_of(const struct node_dataset *d)
@@ -82,7 +81,7 @@ static bool runs_next_sync(const struct node_dataset *d)
 	const struct auto_sync *a = auto_sync_of(d);
 	const struct sync_state_view state = sync_state_get(d);
 
-	if (!d->head.version || !dataset_syncs_automatically(d->set->spec) || a->is_suspended)
+	if (!d->head.version || !dataset_syncs_automatically(d->set->spec))
 		return false;
 	return MAX(state.schedule->due_ns, clock_mono_ns()) < a->turn_until_ns ||
 	       (state.is_own && (a->is_followed ? state.schedule->phase != PHASE_AT_REST
@@ -135,8 +134,7 @@ void auto_sync_report(const struct node_dataset *d, int64_t periodic_ns, Larder_
 		s->following = LARDER__V1__DATASET_STATUS__FOLLOWING__NEVER;
 	if (!dataset_syncs_automatically(spec))
 		return;
-	s->following = auto_sync_of(d)->is_suspended ? LARDER__V1__DATASET_STATUS__FOLLOWING__SUSPENDED
-						     : LARDER__V1__DATASET_STATUS__FOLLOWING__AUTOMATIC;
+	s->following = LARDER__V1__DATASET_STATUS__FOLLOWING__AUTOMATIC;
 	if (!d->head.version || s->next_sync_ns)
 		return;
 	s->next_sync_ns = wall_time_of(schedule->due_ns);
@@ -163,16 +161,13 @@ static bool make_claim(struct node_dataset *d, struct claim *ret)
 
 	LOCK_GUARD(&d->lock);
 	const struct sync_state_view state = sync_state_get(d);
-	a->is_suspended = is_used(a, USE_NESTED_MOUNT, now_ns);
 	a->is_followed = is_used(a, USE_MOUNT, now_ns) || is_used(a, USE_REQUEST, now_ns);
-	if (!d->sources_ready || !dataset_syncs_automatically(d->set->spec) ||
-	    !(a->is_suspended || a->is_followed))
+	if (!d->sources_ready || !dataset_syncs_automatically(d->set->spec) || !a->is_followed)
 		return false;
 	larder__v1__sync_turn__init(&ret->turn);
 	sync_state_encode(d, state.is_own, &ret->schedule);
 	ret->turn.dataset = state.key;
 	ret->turn.wait_ns = MAX(state.schedule->due_ns - now_ns, (int64_t)0);
-	ret->turn.suspends = a->is_suspended;
 	ret->turn.schedule = &ret->schedule.message;
 	return true;
 }

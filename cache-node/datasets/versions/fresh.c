@@ -105,3 +105,10 @@ void node_dataset_gateway_wait(struct node_dataset *d, int64_t began_ns)
 		(void)wait_until_fresh(d, &q, GATEWAY_WAIT_NS, &(struct err){0}, NULL);
 	note_gateway_request(d);
 }
+
+bool node_dataset_expects_version(struct node_dataset *d, uint64_t shown, int64_t until_ns)
+{
+	LOCK_GUARD(&d->lock);
+	return !d->set->spec->version && (MAX(d->head.version, sync_state_get(d).version) > shown ||
+					  syncing_status(d).began_ns || repair_due_ns(d) < until_ns);
+}

@@ -25,6 +25,9 @@ struct session_view {
 	void (*ended)(void *ctx, struct session *s);
 	/* Whether volume.directReads is set now. Called under no lock; may be NULL. */
 	bool (*reads_directly)(void *ctx);
+	/* Whether a version after @shown exists, or a read has started a sync that begins before @until_ns. With 0: whether the
+	 * mount follows new versions at all. Called under no lock; may be NULL. */
+	bool (*expects_version)(void *ctx, uint64_t shown, int64_t until_ns);
 	void *ctx;
 	uid_t uid;
 	gid_t gid;

@@ -113,6 +113,9 @@ enum shm_node_flags {
 	SHM_NODE_REFUSED = 8, /* the kernel does not pass its file through */
 	SHM_NODE_SMALL = 16,  /* was open, and is too small to be passed through */
 	SHM_NODE_LISTED = 32, /* since the last change of version: the kernel may hold cookies of it */
+	/* Attached, although the current version has no such file: a vanished directory, which is empty, or a covered name. */
+	SHM_NODE_BEHIND = 64,
+	SHM_NODE_STALE = 128, /* a read found its object replaced */
 };
 struct shm_node {
 	_Atomic uint64_t id;      /* 0: free; the kernel's node id otherwise, written last */

@@ -117,8 +117,8 @@ static int32_t open_locked(struct session *s, fuse_req_t req, struct shm_node *n
 	return answer_open(s, req, node, id, fi) ? 0 : forget_open(s, node, f);
 }
 
-void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
-	      struct fuse_file_info *fi)
+void open_checked(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
+		  struct fuse_file_info *fi)
 {
 	int32_t spare = 0, unused = 0;
 
@@ -127,8 +127,6 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 	fi->keep_cache = !f->object || !cache_object_awaits_checksum(f->object);
 	(void)pthread_mutex_lock(&s->opens_lock);
 	struct shm_node *node = nodes_get(s->nodes, id);
-	uint64_t ordinal = f->ordinal;
-	uint16_t version = f->version;
 	if (node && backing_is_wanted(s, node, f)) {
 		(void)pthread_mutex_unlock(&s->opens_lock);
 		spare = backing_ask(s, f);
@@ -152,6 +150,16 @@ void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file
 		session_object_sealed(s, &object);
 	backing_close(s, spare);
 	backing_close(s, unused);
+}
+
+void open_now(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
+	      struct fuse_file_info *fi)
+{
+	uint64_t ordinal = f->ordinal;
+	uint16_t version = f->version;
+
+	if (!open_checks(s, req, id, f, fi))
+		open_checked(s, req, id, f, fi);
 	prefetch_opened(s, version, ordinal);
 	live_opened(s, id);
 }
@@ -256,6 +264,9 @@ static void read_done(struct cache_read *r, int status, const struct iovec *iov,
 
 	atomic_store(&op->done, true);
 	fuse_req_interrupt_func(op->req, NULL, NULL);
+	struct shm_node *node = s->no_open ? nodes_get(s->nodes, op->file->node_id) : NULL;
+	if (node)
+		node->flags |= !status ? SHM_NODE_PAGES : status == -ESTALE ? SHM_NODE_STALE : 0;
 	if (!status) {
 		store_asked(op->file, r->offset, r->length);
 		for (int i = 0; i < iov_count; i++)

@@ -3,9 +3,12 @@
  *
  *   session                           start, end and request threads
  *   file_ops, tree_ops, attributes    the operations
- *   live_ops, open_wait, switch       requests that ask a store or wait for data; the change of version
+ *   open_wait, switch                 opens that wait for data; the change of version
+ *   open_check                        opens that wait to learn whether their object is current
+ *   live_ops                          requests that ask a store
  *   promotion                         new nodes for files that were sealed or damaged while open
  *   closed, unopened, killed, trim    what is released or cancelled later
+ *   covers                            the names that something is mounted on
  *   opens                             the table of the files in use
  *   backing, store, prefetch          passthrough; the rest of mapped files; what is fetched ahead
  *   notify, lookups                   messages to the kernel and timers; the kernel's references
@@ -108,6 +111,11 @@ struct session {
 	struct slots *slots;
 	struct notifier *notify;
 	struct open_table opens;
+	_Atomic uint64_t replacements; /* of the file of a node; changes under opens_lock */
+	struct covers *covers;
+	uint64_t kept[64]; /* guarded by tree: covered nodes that are behind; others follow with these */
+	_Atomic uint32_t kept_count;
+	int64_t kept_due_ns; /* the notifier's: when it looks at those again */
 	struct promotions *promotions;
 	struct closed_files *closed;
 	struct unopened_files *unopened;
@@ -115,8 +123,9 @@ struct session {
 	struct backing *backing;
 	struct storer *storer;
 	struct predictors *predictors;
-	struct live_ops *live;    /* NULL without SHM_LIVE */
-	struct open_waits *waits; /* NULL: no open waits */
+	struct live_ops *live;      /* NULL without SHM_LIVE */
+	struct open_waits *waits;   /* NULL: no open waits */
+	struct open_checks *checks; /* NULL: the mount keeps its version */
 
 	uint32_t recovered, recovered_reads;
 	_Atomic uint64_t requests, reads, opened_passthrough, opened_cached, errors;
@@ -246,6 +255,9 @@ void live_readdir(fuse_req_t req, fuse_ino_t id, size_t size, off_t off, bool pl
 /* A read found that the file of this open node has changed: its name is looked up again. */
 void live_changed(struct session *s, uint64_t id);
 
+/* The same for a lookup that comes anyway. False: it would find the same file, until a sync. */
+bool live_forget(struct session *s, uint64_t id);
+
 /* As prefetch_opened(), for the node @id. It does nothing without session.live. */
 void live_opened(struct session *s, uint64_t id);
 
@@ -262,6 +274,7 @@ void op_release(fuse_req_t req, fuse_ino_t id, struct fuse_file_info *fi);
 typedef void open_answer_fn(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
 			    struct fuse_file_info *fi);
 open_answer_fn open_now;
+open_answer_fn open_checked; /* prefetching has been told already */
 
 /* ---- killed.c ---- */
 
@@ -280,6 +293,17 @@ void open_waits_free(struct session *s);                                       /
 /* Whether the OPEN waits for the rest of @f: then it is answered later, and the reference of @f is taken. */
 MUST_CHECK bool open_waits(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
 			   const struct fuse_file_info *fi);
+
+/* ---- open_check.c ---- */
+MUST_CHECK int open_checks_new(struct session *s, open_answer_fn *answer_open); /* 0 or -errno */
+void open_checks_free(struct session *s);                                       /* answers all */
+
+/* As open_waits(), for the store's first response. */
+MUST_CHECK bool open_checks(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_file *f,
+			    const struct fuse_file_info *fi);
+
+/* Fetches a small file whose predecessor could not be read, before it is replaced too. Under any lock. */
+void open_checks_refetch(struct session *s, const char *path);
 
 /* ---- open_file.c ---- */
 
@@ -300,6 +324,24 @@ struct open_file *open_file_find(struct session *s, uint64_t node_id);
 /* The file has openers: its object is no victim, and the record stays found. The caller has a reference. */
 void open_file_hold(struct open_file *f);
 void open_file_let_go(struct session *s, struct open_file *f);
+
+/* ---- covers.c ---- */
+MUST_CHECK int covers_new(struct session *s); /* 0 or -ENOMEM */
+void covers_free(struct session *s);
+
+/* Asks the mounter, unless that was tried within @age_ns. May take a second, or ten if that is 0. 0, or -errno with a
+ * message: what was known stays. */
+MUST_CHECK int covers_refresh(struct session *s, int64_t age_ns, struct err *err);
+
+/* Whether any name is covered; whether the one with this inode number is. Under any lock. */
+bool covers_any(const struct session *s);
+bool covers_has(struct session *s, uint64_t ino);
+
+/* Without opens, that is true of every file that has been read. */
+bool covers_may_be_open(const struct session *s, const struct shm_node *node);
+
+/* Makes a covered node stand for the entry @key of the same type. False while it is in use. session.tree is held. */
+MUST_CHECK bool covers_replace(struct session *s, struct shm_node *node, const struct nodes_key *key);
 
 /* ---- promotion.c ---- */
 
@@ -490,7 +532,8 @@ void trim_step(struct session *s, struct trim *t);
 
 /* Tells the kernel again what a killed predecessor may not have told it. Before the session serves. */
 void switch_tell_again(struct session *s);
-/* Stores what the header says of a node that moves (struct shm_move). A successor does before it looks at any node. */
-void switch_finish_move(struct session *s);
+/* Lets covered nodes follow that were in use, or are no longer covered. When to call it again (CLOCK_MONOTONIC), or 0. For the
+ * notifier, under no lock. */
+int64_t switch_catch_up(struct session *s);
 
 #endif

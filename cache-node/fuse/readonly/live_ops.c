@@ -87,6 +87,32 @@ static int path_of(struct session *s, uint64_t id, const char *name, char **ret)
 	return strlen(name) > VFS_NAME_MAX || strlen(*ret) > VFS_PATH_MAX ? -ENAMETOOLONG : 0;
 }
 
+/* Other kernels would drop the name, which detaches what is mounted on or below it and makes getcwd fail. */
+static bool can_expire_names(const struct session *s)
+{
+	const struct fuse_init_in *kernel = &s->shm.h->offered;
+
+	return kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY;
+}
+
+static void expire_name(struct session *s, uint64_t place)
+{
+	struct vfs_entry f;
+	char name[VFS_NAME_MAX + 1];
+
+	(void)pthread_rwlock_rdlock(&s->tree);
+	const struct shm_node *node = nodes_at(s->nodes, (uint32_t)place);
+	bool found = node && session_entry(s, node, &f) == 0 && f.e.path_len;
+	uint64_t parent = found ? node->parent : 0;
+	if (found) {
+		const char *slash = strrchr(f.e.path, '/');
+		(void)snprintf(name, sizeof name, "%s", slash ? slash + 1 : f.e.path);
+	}
+	(void)pthread_rwlock_unlock(&s->tree);
+	if (found)
+		notify_expire_now(s, parent, name);
+}
+
 void live_changed(struct session *s, uint64_t id)
 {
 	CLEANUP(free_str) char *path = NULL;
@@ -96,7 +122,24 @@ void live_changed(struct session *s, uint64_t id)
 		return;
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path;
 	vfs_live_invalidate(s->view.live, path);
-	notify_entry(s, node->parent, name, strlen(name));
+	if (can_expire_names(s))
+		notify_call(s, expire_name, (uint32_t)id);
+	else
+		notify_entry(s, node->parent, name, strlen(name));
+}
+
+bool live_forget(struct session *s, uint64_t id)
+{
+	CLEANUP(free_str) char *path = NULL;
+	struct vfs_entry listed;
+
+	if (path_of(s, id, "", &path) != 0)
+		return false;
+	vfs_live_invalidate(s->view.live, path);
+	(void)pthread_rwlock_rdlock(&s->tree);
+	int r = vfs_resolve(s->trees[s->shm.h->current % SHM_VERSIONS_MAX], path, strlen(path), &listed);
+	(void)pthread_rwlock_unlock(&s->tree);
+	return r != 0;
 }
 
 static void visit_neighbours(void *ctx, size_t skip, size_t count, vfs_record_visit_fn *visit,
@@ -142,32 +185,6 @@ void live_opened(struct session *s, uint64_t id)
 }
 
 /* ---- syncs ---- */
-
-/* Other kernels would drop the name, which detaches what is mounted on or below it and makes getcwd fail. */
-static bool can_expire_names(const struct session *s)
-{
-	const struct fuse_init_in *kernel = &s->shm.h->offered;
-
-	return kernel->flags & FUSE_INIT_EXT && kernel->flags2 & FUSE_INIT2_HAS_EXPIRE_ONLY;
-}
-
-static void expire_name(struct session *s, uint32_t place)
-{
-	struct vfs_entry f;
-	char name[VFS_NAME_MAX + 1];
-
-	(void)pthread_rwlock_rdlock(&s->tree);
-	const struct shm_node *node = nodes_at(s->nodes, place);
-	bool found = node && session_entry(s, node, &f) == 0 && f.e.path_len;
-	uint64_t parent = found ? node->parent : 0;
-	if (found) {
-		const char *slash = strrchr(f.e.path, '/');
-		(void)snprintf(name, sizeof name, "%s", slash ? slash + 1 : f.e.path);
-	}
-	(void)pthread_rwlock_unlock(&s->tree);
-	if (found)
-		notify_expire_now(s, parent, name);
-}
 
 /* Runs on the teller. A reply from before the write lock has its node in the table, and a later one sees expired_ns. */
 static void expire_names(struct session *s, uint64_t round)
@@ -255,11 +272,39 @@ static double entry_seconds(const struct call *c, bool exists)
 	return (double)(c->follows_events || !exists ? MIN(ns, UNTOLD_ENTRY_NS) : ns) / (double)NS_PER_S;
 }
 
+/* The node of a covered name, unless it is @key already (NULL: there is no such file); else NULL. */
+static struct shm_node *find_covered(struct session *s, uint64_t ino, const struct nodes_key *key)
+{
+	struct shm_node *node = nodes_find(s->nodes, ino);
+
+	if (!node || (key && node->ordinal == key->ordinal && node->version == key->version))
+		return NULL;
+	(void)!covers_refresh(s, NS_PER_S, NULL); /* names are answered without a mounter too */
+	return covers_has(s, ino) ? node : NULL;
+}
+
+/* The entry of a covered node as it is. */
+static struct fuse_entry_param describe_kept(const struct call *c, const struct shm_node *node,
+					     struct lookups *lookups)
+{
+	struct vfs_entry f;
+	struct fuse_entry_param p = {.attr_timeout = SESSION_TIMEOUT_S, .entry_timeout = 1};
+	uint64_t id = atomic_load(&node->id);
+
+	if (session_entry(c->s, node, &f) == 0 && nodes_hold(c->s->nodes, id)) {
+		p.ino = id;
+		lookups_note(lookups, id);
+		session_attributes(c->s, node->version, &f.e, node->ino, &p.attr);
+	}
+	return p;
+}
+
 /* With @lookups the entry also gets a node, if the table has room. */
 static struct fuse_entry_param describe(const struct call *c, const struct vfs_record *record,
 					struct lookups *lookups)
 {
 	struct session *s = c->s;
+	struct vfs_entry old;
 	const struct vfs_attr e = vfs_record_attr(record);
 	/* A node keeps its first record, so a directory needs a new one to show another mode. */
 	uint64_t mode = e.type == VFS_DIR && s->view.mode & ACCESS_STORED_MODES ? e.mode : 0;
@@ -269,6 +314,10 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 				      .version = (uint16_t)s->shm.h->current,
 				      .record = record,
 				      .attached = true};
+	struct shm_node *covered = lookups ? find_covered(s, key.ino, &key) : NULL;
+	if (covered && (session_entry(s, covered, &old) != 0 || old.e.type != e.type ||
+			!covers_replace(s, covered, &key)))
+		return describe_kept(c, covered, lookups);
 	const struct shm_node *node = lookups ? nodes_intern(s->nodes, &key) : NULL;
 	struct fuse_entry_param p = {.ino = node ? node->id : 0,
 				     .attr_timeout = SESSION_TIMEOUT_S,
@@ -283,9 +332,13 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 static int reply_entry(const struct call *c, struct lookups *lookups)
 {
 	struct fuse_entry_param p = {.entry_timeout = entry_seconds(c, false)};
+	const struct shm_node *covered =
+		c->record ? NULL : find_covered(c->s, nodes_ino(c->s->nodes, c->path, strlen(c->path)), NULL);
 
 	if (c->record)
 		p = describe(c, c->record, lookups);
+	else if (covered)
+		p = describe_kept(c, covered, lookups);
 	else if (p.entry_timeout > 0)
 		c->s->live->missed_ns = clock_mono_ns();
 	if (nodes_eighths(c->s->nodes) >= NODES_CROWDED)

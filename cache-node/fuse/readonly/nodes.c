@@ -153,6 +153,31 @@ static int adopt(struct nodes *n)
 	return 0;
 }
 
+static void finish_move(struct nodes *n)
+{
+	struct shm_move *move = &n->shm->h->move;
+	struct shm_node *node = nodes_get(n, atomic_load(&move->node));
+
+	if (node) {
+		node->ordinal = move->ordinal;
+		node->version = (uint16_t)move->version;
+	}
+	atomic_store(&move->node, 0);
+}
+
+void nodes_move(struct nodes *n, struct shm_node *node, const struct nodes_key *key)
+{
+	struct shm_move *move = &n->shm->h->move;
+
+	LOCK_GUARD(&n->lock);
+	if (key->record)
+		shm_record_write(n->shm, place_of(n, node), key->record, vfs_record_size(key->record));
+	move->ordinal = key->ordinal;
+	move->version = key->version;
+	atomic_store(&move->node, atomic_load(&node->id));
+	finish_move(n);
+}
+
 int nodes_new(struct shm *shm, struct nodes **ret)
 {
 	CLEANUP(nodes_free) struct nodes *n = mem_calloc(1, sizeof *n);
@@ -164,6 +189,7 @@ int nodes_new(struct shm *shm, struct nodes **ret)
 	if (r)
 		return r;
 	root_init(n);
+	finish_move(n);
 	r = adopt(n);
 	if (r)
 		return r;
@@ -311,6 +337,16 @@ struct shm_node *nodes_intern(struct nodes *n, const struct nodes_key *key)
 		node = make(n, key, ino);
 	(void)pthread_mutex_unlock(&n->lock);
 	return node;
+}
+
+bool nodes_hold(struct nodes *n, uint64_t id)
+{
+	LOCK_GUARD(&n->lock);
+	struct shm_node *node = nodes_get(n, id);
+
+	if (node)
+		atomic_fetch_add(&node->lookups, 1);
+	return node != NULL;
 }
 
 uint32_t nodes_eighths(struct nodes *n)

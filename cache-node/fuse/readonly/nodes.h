@@ -57,6 +57,9 @@ struct nodes_key {
  * out. */
 struct shm_node *nodes_intern(struct nodes *n, const struct nodes_key *key);
 
+/* Counts one lookup more. False: the kernel has forgotten the node. */
+MUST_CHECK bool nodes_hold(struct nodes *n, uint64_t id);
+
 /* Of eight places, how many are taken. From NODES_CROWDED on the rest is kept for names that somebody looks up, and the kernel is
  * asked to let go of others, until it is under NODES_TRIMMED (trim.c). */
 uint32_t nodes_eighths(struct nodes *n);
@@ -69,6 +72,9 @@ uint32_t nodes_places(const struct nodes *n);
 
 /* The kernel let go of @count references; frees the place with the last one. Unknown ids are ignored. */
 void nodes_forget(struct nodes *n, uint64_t id, uint64_t count);
+
+/* Gives @node the version, the ordinal and any record of @key. If the worker is killed meanwhile, nodes_new() finishes that. */
+void nodes_move(struct nodes *n, struct shm_node *node, const struct nodes_key *key);
 
 /* No lookup finds @node from here on. */
 void nodes_detach(struct nodes *n, struct shm_node *node);

@@ -56,9 +56,11 @@ static int file_make(struct session *s, uint16_t version, const struct vfs_entry
 	return 0;
 }
 
-int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
+/* Leaves *ret NULL if the node may have become another file meanwhile (covers.c). */
+static int find_or_make(struct session *s, uint64_t id, struct open_file **ret)
 {
 	(void)pthread_mutex_lock(&s->opens_lock);
+	uint64_t replacements = s->replacements;
 	struct open_file *f = open_file_find(s, id), *fresh = NULL;
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (f) {
@@ -80,7 +82,7 @@ int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
 		return r;
 	(void)pthread_mutex_lock(&s->opens_lock);
 	f = open_file_find(s, id); /* another thread may have been faster */
-	if (!f) {
+	if (!f && replacements == s->replacements) {
 		f = TAKE(fresh);
 		f->refs = 1;
 		file_add(s, f);
@@ -90,6 +92,16 @@ int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
 		open_file_free(fresh);
 	*ret = f;
 	return 0;
+}
+
+int open_file_get(struct session *s, uint64_t id, struct open_file **ret)
+{
+	int r;
+
+	do
+		r = find_or_make(s, id, ret);
+	while (!r && !*ret);
+	return r;
 }
 
 void open_file_hold(struct open_file *f)

@@ -41,14 +41,15 @@ static void renew(struct session *s, struct shm_node *node)
 	notify_entry(s, node->parent, name, strlen(name));
 }
 
-static bool needs_renewal(const struct session *s, const struct shm_node *node, const struct open_file *f,
+static bool needs_renewal(struct session *s, const struct shm_node *node, const struct open_file *f,
 			  bool spoiled)
 {
 	/* overlayfs answers ESTALE for a name whose lower inode has changed. Only a damaged backing file is worth that. */
 	if (s->shm.h->features & SHM_PINNED)
 		return spoiled && atomic_load(&node->opens_passthrough) &&
 		       cache_object_state(f->object) != CACHE_COMPLETE;
-	return spoiled || (backing_is_worth_it(s, f) && atomic_load(&node->opens_cached));
+	return spoiled ||
+	       (!covers_has(s, node->ino) && backing_is_worth_it(s, f) && atomic_load(&node->opens_cached));
 }
 
 /* Renews the nodes of an object that is open, all of them or those open in cached mode; to the latter its rest is given. */

@@ -205,6 +205,7 @@ static int64_t expire(struct session *s)
 	int64_t due_ns = s->no_open ? unopened_expire(s) : closed_expire(s);
 
 	due_ns = sooner(due_ns, backing_close_rest(s));
+	due_ns = sooner(due_ns, switch_catch_up(s));
 	return sooner(due_ns, killed_look(s));
 }
 
@@ -212,8 +213,9 @@ static const struct notify_chores chores = {.expire = expire, .trim = trim_step}
 
 static int make_parts(struct session *s, const struct session_config *c)
 {
-	static int (*const parts[])(struct session *s) = {slots_init, prefetch_new,   backing_new, killed_new,
-							  closed_new, promotions_new, live_ops_new};
+	static int (*const parts[])(struct session *s) = {slots_init,   prefetch_new, backing_new,
+							  killed_new,   closed_new,   promotions_new,
+							  live_ops_new, covers_new};
 
 	s->threads = mem_calloc(1, sizeof *s->threads);
 	int r = s->threads ? 0 : -ENOMEM;
@@ -223,6 +225,8 @@ static int make_parts(struct session *s, const struct session_config *c)
 		r = unopened_new(s, c->idle_ns);
 	if (!r)
 		r = open_waits_new(s, open_now);
+	if (!r)
+		r = open_checks_new(s, open_checked);
 	return r ? r : store_new(s, c->stored);
 }
 
@@ -230,6 +234,7 @@ static void free_parts(struct session *s)
 {
 	slots_done(s);
 	prefetch_free(s);
+	covers_free(s);
 	(void)mem_free(s->backing);
 	(void)mem_free(s->killed);
 	(void)mem_free(s->closed);
@@ -255,7 +260,6 @@ static int build(struct session *s, const struct session_config *c, struct err *
 		r = nodes_new(&s->shm, &s->nodes);
 	if (r)
 		return err_set(err, r, "node table: %s", err_text(r));
-	switch_finish_move(s);
 	r = open_versions(s, c, err);
 	if (!r)
 		r = attach(s, err);
@@ -305,6 +309,7 @@ struct session *session_free(struct session *s)
 	if (s->live)
 		live_ops_stop(s);
 	open_waits_free(s);
+	open_checks_free(s);
 	prefetch_stop(s);
 	bool served = s->notify != NULL; /* else what a former worker left waits for another session */
 	struct read_op *op;

@@ -3,9 +3,11 @@
  * new version when its file is the same there, and detached when it changed or went; the names and directories that the
  * kernel must forget are sent afterwards, off this thread. What was answered before the lock was taken is invalidated by
  * those messages; what is asked after it is answered from the new version.
+ *
+ * Two kinds of node stay attached, and behind in their version, so that mounts survive: a directory that has vanished, which a
+ * bind mount may show until it returns, and a covered name (covers.c).
  */
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/fuse/readonly/internal.h"
@@ -16,6 +18,7 @@
 
 /* A listing that no handle holds may be gone on with so long after its last piece. */
 #define LISTED_KEEP_S 3600
+#define CATCH_UP_NS   (2 * NS_PER_S)
 
 static uint32_t free_version_place(const struct session *s)
 {
@@ -101,16 +104,42 @@ static void tell_name_changed(struct session *s, const struct shm_node *node, co
 	notify_entry(s, node->parent, name, strlen(name));
 }
 
-void switch_finish_move(struct session *s)
+static void keep_behind(struct move *m, struct shm_node *node, bool is_covered)
 {
-	struct shm_move *move = &s->shm.h->move;
-	struct shm_node *node = nodes_get(s->nodes, atomic_load(&move->node));
+	bool is_new = !(node->flags & SHM_NODE_BEHIND);
 
-	if (node) {
-		node->ordinal = move->ordinal;
-		node->version = (uint16_t)move->version;
+	node->flags |= SHM_NODE_BEHIND;
+	if (is_covered) {
+		if (m->s->kept_count < LENGTH(m->s->kept))
+			m->s->kept[m->s->kept_count++] = atomic_load(&node->id);
+		notify_at(m->s, clock_mono_ns() + CATCH_UP_NS);
+	} else {
+		tell_name_changed(m->s, node, m->old->e.path);
 	}
-	atomic_store(&move->node, 0);
+	if (is_new && m->old->e.type == VFS_DIR)
+		notify_inode(m->s, atomic_load(&node->id));
+}
+
+/* An attached node whose file has changed, or is not @found in the new version. */
+static void part_from(struct move *m, struct shm_node *node, bool found)
+{
+	struct session *s = m->s;
+	const struct nodes_key key = {.ordinal = m->new_->e.ref, .version = (uint16_t)m->to};
+	bool is_covered = covers_has(s, node->ino), has_record = node->ordinal & SHM_HAS_RECORD;
+
+	if (found && node->flags & SHM_NODE_STALE)
+		open_checks_refetch(s, m->old->e.path);
+	if (is_covered && has_record)
+		return; /* the next lookup decides */
+	if (is_covered && found && m->old->e.type == m->new_->e.type && covers_replace(s, node, &key))
+		return;
+	if (is_covered || (!found && !has_record && m->old->e.type == VFS_DIR)) {
+		keep_behind(m, node, is_covered);
+		return;
+	}
+	nodes_detach(s->nodes, node);
+	node->flags &= (uint16_t)~SHM_NODE_BEHIND;
+	tell_name_changed(s, node, m->old->e.path);
 }
 
 /* A detached file moves too while it stays the same, or whoever holds it would hold its version. */
@@ -120,8 +149,10 @@ static void move_node(void *ctx, struct shm_node *node)
 	struct session *s = m->s;
 	bool detached = node->flags & SHM_NODE_DETACHED;
 
-	if (node->version == m->to)
+	if (node->version == m->to) {
+		node->flags &= (uint16_t)~SHM_NODE_BEHIND; /* a worker was killed as it moved */
 		return;
+	}
 	if (session_entry(s, node, m->old))
 		return; /* unreadable: stays in its version and answers EIO */
 	int r = vfs_resolve(s->trees[m->to], m->old->e.path, m->old->e.path_len, m->new_);
@@ -137,15 +168,14 @@ static void move_node(void *ctx, struct shm_node *node)
 		stays = vfs_resolve(s->trees[node->version], m->old->e.path, m->old->e.path_len, m->new_) !=
 			0;
 	if (stays) {
-		s->shm.h->move.ordinal = has_record ? node->ordinal : m->new_->e.ref;
-		s->shm.h->move.version = m->to;
-		atomic_store(&s->shm.h->move.node, atomic_load(&node->id));
-		switch_finish_move(s);
-		if (is_dir && !r && m->old->e.mode != m->new_->e.mode)
+		nodes_move(s->nodes, node,
+			   &(struct nodes_key){.ordinal = has_record ? node->ordinal : m->new_->e.ref,
+					       .version = (uint16_t)m->to});
+		if (is_dir && !r && (m->old->e.mode != m->new_->e.mode || node->flags & SHM_NODE_BEHIND))
 			notify_inode(s, atomic_load(&node->id));
+		node->flags &= (uint16_t)~SHM_NODE_BEHIND;
 	} else if (!detached) {
-		nodes_detach(s->nodes, node);
-		tell_name_changed(s, node, m->old->e.path);
+		part_from(m, node, r == 0);
 	}
 }
 
@@ -156,8 +186,10 @@ static int move_nodes(struct session *s, uint32_t to)
 
 	m.old = mem_alloc(sizeof *m.old);
 	m.new_ = mem_alloc(sizeof *m.new_);
-	if (m.old && m.new_)
+	if (m.old && m.new_) {
+		s->kept_count = 0;
 		nodes_each(s->nodes, move_node, &m);
+	}
 	int r = m.old && m.new_ ? 0 : -ENOMEM;
 	(void)mem_free(m.old);
 	(void)mem_free(m.new_);
@@ -179,16 +211,15 @@ static struct shm_node *parent_node(struct session *s, const struct vfs_attr *e,
 struct telling {
 	struct session *s;
 	uint64_t dir; /* its node; 0: none */
-	char name[VFS_NAME_MAX + 1];
 };
 
-/* Its cached listing and attributes go. The message about a name, any name, is taken only when nobody lists the directory: what a
+/* Its cached listing and attributes go. The message about a name, even ".", is taken only when nobody lists the directory: what a
  * reader still adds to the cached listing from an answer of before the change would outlive this otherwise. */
 static void tell_listing(struct telling *t)
 {
 	if (!t->dir)
 		return;
-	notify_entry(t->s, t->dir, t->name, strlen(t->name));
+	notify_entry(t->s, t->dir, ".", 1);
 	notify_inode(t->s, t->dir);
 	t->dir = 0;
 }
@@ -207,10 +238,9 @@ static int tell_change(void *ctx, const struct vfs_attr *old, const struct vfs_a
 	uint64_t id = atomic_load(&dir->id);
 	if (id != t->dir)
 		tell_listing(t);
-	if (!old)
+	if (!old && !covers_has(t->s, nodes_ino(t->s->nodes, e->path, e->path_len)))
 		notify_entry(t->s, id, name, strlen(name));
 	t->dir = id;
-	(void)snprintf(t->name, sizeof t->name, "%s", name);
 	return 0;
 }
 
@@ -272,22 +302,80 @@ static int switch_locked(struct session *s, const struct vfs_version *version, s
 	return r;
 }
 
+/* session.tree is held. Masters that began anew give the same numbers to other trees. */
+static bool is_shown(const struct session *s, const struct vfs_version *version)
+{
+	const struct shm_version *shown = &s->shm.h->versions[atomic_load(&s->shm.h->current)];
+
+	return shown->number == version->number && hash256_compare(&shown->root, &version->root) == 0 &&
+	       shown->config == version->config;
+}
+
 int session_switch(struct session *s, const struct vfs_version *version, struct err *err)
 {
 	CLEANUP(vfs_tree_close) struct vfs_tree *tree = NULL;
-	struct shm_header *h = s->shm.h;
+	struct err why = {0};
 
+	(void)pthread_rwlock_rdlock(&s->tree);
+	bool is_done = is_shown(s, version);
+	(void)pthread_rwlock_unlock(&s->tree);
+	if (is_done)
+		return 0;
 	int r = vfs_tree_open(s->view.fs, version, &tree, err);
 	if (r)
 		return r;
+	r = covers_refresh(s, 0, &why);
+	if (r)
+		return err_set(err, -EBUSY, "cannot find the mounts inside it: %s", err_words(&why, r));
 	(void)pthread_rwlock_wrlock(&s->tree);
-	const struct shm_version *shown = &h->versions[atomic_load(&h->current)];
-	/* Masters that began anew give the same numbers to other trees. */
-	if (shown->number != version->number || hash256_compare(&shown->root, &version->root) != 0 ||
-	    shown->config != version->config)
+	if (!is_shown(s, version))
 		r = switch_locked(s, version, &tree, err);
 	(void)pthread_rwlock_unlock(&s->tree);
 	return r;
+}
+
+/* ---- covered names that are behind ---- */
+
+/* Without the write lock, which a large table would hold for long. */
+static bool may_follow(struct session *s, struct shm_node *node, struct vfs_entry *f)
+{
+	char path[VFS_PATH_MAX + 1];
+
+	if (!node || !(node->flags & SHM_NODE_BEHIND))
+		return true; /* it leaves the list */
+	if (session_entry(s, node, f) != 0)
+		return false;
+	enum vfs_type type = f->e.type;
+	if (!covers_has(s, node->ino))
+		return true;
+	memcpy(path, f->e.path, f->e.path_len);
+	return !covers_may_be_open(s, node) &&
+	       vfs_resolve(s->trees[atomic_load(&s->shm.h->current)], path, f->e.path_len, f) == 0 &&
+	       f->e.type == type;
+}
+
+int64_t switch_catch_up(struct session *s)
+{
+	struct vfs_entry f;
+	bool is_due = false;
+
+	if (!s->kept_count)
+		return 0;
+	if (clock_mono_ns() < s->kept_due_ns)
+		return s->kept_due_ns;
+	if (covers_refresh(s, 5 * CATCH_UP_NS, NULL) == 0) {
+		(void)pthread_rwlock_rdlock(&s->tree);
+		for (uint32_t i = 0; i < s->kept_count && !is_due; i++)
+			is_due = may_follow(s, nodes_get(s->nodes, s->kept[i]), &f);
+		(void)pthread_rwlock_unlock(&s->tree);
+	}
+	if (is_due) {
+		(void)pthread_rwlock_wrlock(&s->tree);
+		(void)move_nodes(s, atomic_load(&s->shm.h->current)); /* without memory: next time */
+		(void)pthread_rwlock_unlock(&s->tree);
+	}
+	s->kept_due_ns = clock_mono_ns() + CATCH_UP_NS;
+	return s->kept_due_ns;
 }
 
 /* ---- after a kill ---- */
@@ -298,6 +386,11 @@ struct again {
 	bool directories;
 };
 
+static void find_behind(void *ret, struct shm_node *node)
+{
+	*(bool *)ret |= (node->flags & SHM_NODE_BEHIND) != 0;
+}
+
 static void tell_node_again(void *ctx, struct shm_node *node)
 {
 	struct again *a = ctx;
@@ -306,7 +399,7 @@ static void tell_node_again(void *ctx, struct shm_node *node)
 		return;
 	if (node->flags & SHM_NODE_DETACHED)
 		tell_name_changed(a->s, node, a->found->e.path);
-	else if (a->directories && a->found->e.type == VFS_DIR)
+	else if (a->found->e.type == VFS_DIR ? a->directories : covers_has(a->s, node->ino))
 		notify_inode(a->s, atomic_load(&node->id));
 }
 
@@ -317,9 +410,14 @@ void switch_tell_again(struct session *s)
 	struct shm_header *h = s->shm.h;
 	uint32_t untold = atomic_load(&h->untold), current = atomic_load(&h->current);
 	struct again a = {.s = s, .directories = untold != 0};
+	bool must_move =
+		untold != 0; /* a look-up in a folder of one version would not know a child of another */
 
-	if (untold) /* a look-up in a folder of one version would not know a child of another. Without memory: at the next change */
-		(void)move_nodes(s, current);
+	nodes_each(s->nodes, find_behind, &must_move);
+	if (must_move) {
+		(void)!covers_refresh(s, NS_PER_S, NULL); /* the mount is served without a mounter too */
+		(void)move_nodes(s, current);             /* without memory: at the next change */
+	}
 	a.found = mem_alloc(sizeof *a.found);
 	if (!a.found)
 		return;

@@ -45,6 +45,18 @@ static struct shm_node *intern_child(struct session *s, struct lookups *lookups,
 	return node;
 }
 
+/* The covered node of that name if it is behind, with its entry in @f; else NULL. */
+static const struct shm_node *find_kept(struct session *s, const struct shm_node *dir, const char *name,
+					struct vfs_entry *f)
+{
+	if (!covers_any(s) || session_entry(s, dir, f) != 0)
+		return NULL;
+	CLEANUP(free_str) char *path = mem_printf("%s%s%s", f->e.path, f->e.path_len ? "/" : "", name);
+	uint64_t ino = path ? nodes_ino(s->nodes, path, strlen(path)) : 0;
+	const struct shm_node *node = covers_has(s, ino) ? nodes_find(s->nodes, ino) : NULL;
+	return node && node->flags & SHM_NODE_BEHIND && session_entry(s, node, f) == 0 ? node : NULL;
+}
+
 /* The tree lock is held. 0 with *ret_node NULL: there is no such name. */
 static int look_up(struct session *s, struct lookups *lookups, fuse_ino_t parent, const char *name,
 		   struct vfs_entry *f, struct shm_node **ret_node)
@@ -57,12 +69,17 @@ static int look_up(struct session *s, struct lookups *lookups, fuse_ino_t parent
 	size_t len = strlen(name);
 	if (len > VFS_NAME_MAX)
 		return -ENAMETOOLONG;
-	int r = vfs_lookup(s->trees[dir->version], dir->ordinal, name, len, f);
+	const struct shm_node *kept = find_kept(s, dir, name, f);
+	int r = kept ? 0
+		: dir->flags & SHM_NODE_BEHIND
+			? -ENOENT
+			: vfs_lookup(s->trees[dir->version], dir->ordinal, name, len, f);
 	if (r == -ENOENT)
 		return 0;
 	if (r)
 		return r;
-	*ret_node = intern_child(s, lookups, dir, dir->version, !(dir->flags & SHM_NODE_DETACHED), &f->e);
+	*ret_node = intern_child(s, lookups, dir, (kept ? kept : dir)->version,
+				 !(dir->flags & SHM_NODE_DETACHED), &f->e);
 	if (nodes_eighths(s->nodes) >= NODES_CROWDED)
 		notify_crowded(s);
 	return *ret_node ? 0 : -ENOMEM;
@@ -256,15 +273,15 @@ static size_t put_child_plus(struct listing *l, const struct vfs_entry *f, const
 	if (need > left)
 		return need;
 	bool attached = !(l->dir->flags & SHM_NODE_DETACHED);
-	struct shm_node *node =
-		l->nodes && lookups_have_room(&l->lookups) && nodes_eighths(l->s->nodes) < NODES_CROWDED
-			? intern_child(l->s, &l->lookups, l->dir, l->version, attached, &f->e)
-			: NULL;
+	uint64_t ino = nodes_ino(l->s->nodes, f->e.path, f->e.path_len);
+	struct shm_node *node = l->nodes && !covers_has(l->s, ino) && lookups_have_room(&l->lookups) &&
+						nodes_eighths(l->s->nodes) < NODES_CROWDED
+					? intern_child(l->s, &l->lookups, l->dir, l->version, attached, &f->e)
+					: NULL;
 	if (node) {
 		entry_param(l->s, l->version, &f->e, node, &p);
 	} else { /* node id 0: the kernel takes the name alone; no name is lost, and lookups find places in the table */
-		session_attributes(l->s, l->version, &f->e, nodes_ino(l->s->nodes, f->e.path, f->e.path_len),
-				   &p.attr);
+		session_attributes(l->s, l->version, &f->e, ino, &p.attr);
 	}
 	return fuse_add_direntry_plus(l->req, l->buf + l->used, left, name, &p, next);
 }
@@ -309,6 +326,8 @@ static int fill_listing(struct listing *l, struct vfs_tree *m, uint64_t ordinal,
 		return 0;
 	l->fill = off > DOT_COOKIES ? ((uint64_t)off >> COOKIE_FILL_BIT) * 8 % KEPT_PAGE
 				    : fill_after(fill_after(0, "."), "..");
+	if (off <= DOT_COOKIES && l->dir->flags & SHM_NODE_BEHIND)
+		return 0;
 	uint64_t at = (uint64_t)off & ((1ULL << COOKIE_FILL_BIT) - 1);
 	uint64_t from = off > DOT_COOKIES ? at - DOT_COOKIES : ordinal + 1;
 	for (;;) {
@@ -339,7 +358,7 @@ static int choose_version(struct listing *l, off_t off)
 	if (l->version >= SHM_VERSIONS_MAX || !l->s->trees[l->version])
 		return -ESTALE;
 	l->version_bits = (versions[l->version].number & COOKIE_VERSION_MASK) << COOKIE_VERSION_BIT;
-	l->nodes = l->version == l->dir->version;
+	l->nodes = l->version == l->dir->version && !(l->dir->flags & SHM_NODE_BEHIND);
 	return off > DOT_COOKIES && l->version_bits >> COOKIE_VERSION_BIT != bits ? -ESTALE : 0;
 }
 

@@ -3,8 +3,7 @@
  * names than there are places would be answered ENOMEM. So when most are taken, the kernel is asked to let go of files, round the
  * table: what is open or in use stays, for it keeps a reference.
  *
- * Folders are left alone: with the name of one go the mounts that somebody has below it. (With that of a file goes what is mounted
- * on it.)
+ * Folders are left alone: with the name of one go the mounts that somebody has below it. So are covered files.
  */
 #include <string.h>
 
@@ -28,7 +27,7 @@ static bool victim_at(struct session *s, uint32_t place, struct victim *ret)
 	const struct shm_node *node = nodes_at(s->nodes, place);
 	bool found = node && !(node->flags & SHM_NODE_DETACHED) && !atomic_load(&node->opens_cached) &&
 		     !atomic_load(&node->opens_passthrough) && session_entry(s, node, &f) == 0 &&
-		     f.e.type != VFS_DIR;
+		     f.e.type != VFS_DIR && !covers_has(s, node->ino);
 	if (found) {
 		const char *slash = strrchr(f.e.path, '/'), *name = slash ? slash + 1 : f.e.path;
 		ret->parent = node->parent;
@@ -43,6 +42,7 @@ void trim_step(struct session *s, struct trim *t)
 	uint32_t places = nodes_places(s->nodes);
 	struct victim v;
 
+	(void)!covers_refresh(s, PAUSE_NS, NULL); /* a full table is worse than what is not known */
 	t->left = MIN(t->left, places);
 	for (uint32_t i = 0; i < STEP && t->left; i++, t->left--) {
 		t->at = t->at + 1 < places ? t->at + 1 : 0;

@@ -1,0 +1,137 @@
+/*
+ * Names that something is mounted on, in any mount namespace, and their ancestors: the covered names. Linux detaches those mounts
+ * when such a name is invalidated or leads to another node. So a covered name keeps its node, and where its file has changed, the
+ * node becomes the new file.
+ */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cache-node/fuse/readonly/internal.h"
+#include "common/base/clock.h"
+#include "common/base/lock.h"
+#include "common/base/mem.h"
+
+#define PATIENCE_NS (10 * NS_PER_S) /* for the tables of a busy node with many containers */
+
+struct covers {
+	pthread_mutex_t lock; /* guards inos and asked_ns; no other is taken under it */
+	uint64_t *inos;       /* sorted */
+	_Atomic size_t count;
+	int64_t asked_ns; /* 0: never */
+};
+
+int covers_new(struct session *s)
+{
+	s->covers = mem_calloc(1, sizeof *s->covers);
+	if (!s->covers)
+		return -ENOMEM;
+	(void)pthread_mutex_init(&s->covers->lock, NULL);
+	return 0;
+}
+
+void covers_free(struct session *s)
+{
+	if (!s->covers)
+		return;
+	(void)pthread_mutex_destroy(&s->covers->lock);
+	(void)mem_free(s->covers->inos);
+	s->covers = mem_free(s->covers);
+}
+
+static int compare(const void *a, const void *b)
+{
+	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+
+	return (x > y) - (x < y);
+}
+
+/* Each of @paths ends with a NUL. */
+static int store(struct session *s, const char *paths, size_t len)
+{
+	size_t count = 0, start = 0;
+
+	for (size_t i = 0; i < len; i++)
+		count += !paths[i] || paths[i] == '/';
+	uint64_t *inos = mem_calloc(count + 1, sizeof *inos);
+	if (!inos)
+		return -ENOMEM;
+	for (size_t i = 0, k = 0; i < len; i++) {
+		if (!paths[i] || paths[i] == '/')
+			inos[k++] = nodes_ino(s->nodes, paths + start, i - start);
+		start = paths[i] ? start : i + 1;
+	}
+	qsort(inos, count, sizeof *inos, compare);
+	LOCK_GUARD(&s->covers->lock);
+	(void)mem_free(s->covers->inos);
+	s->covers->inos = inos;
+	s->covers->count = count;
+	return 0;
+}
+
+static bool begin_asking(struct covers *c, int64_t age_ns)
+{
+	LOCK_GUARD(&c->lock);
+	int64_t now_ns = clock_mono_ns();
+
+	if (c->asked_ns && now_ns - c->asked_ns < age_ns)
+		return false;
+	c->asked_ns = now_ns;
+	return true;
+}
+
+int covers_refresh(struct session *s, int64_t age_ns, struct err *err)
+{
+	CLEANUP(free_str) char *paths = NULL;
+	size_t len = 0;
+
+	if (!s->mounter || !begin_asking(s->covers, age_ns))
+		return 0;
+	int r = mounter_covered(s->mounter, s->shm.h->session, age_ns ? NS_PER_S : PATIENCE_NS, &paths, &len,
+				err);
+	if (r == -EOPNOTSUPP) /* a mounter of the previous release */
+		return 0;
+	return r ? r : store(s, paths, len);
+}
+
+bool covers_any(const struct session *s)
+{
+	return s->covers->count != 0;
+}
+
+bool covers_has(struct session *s, uint64_t ino)
+{
+	if (!covers_any(s))
+		return false;
+	LOCK_GUARD(&s->covers->lock);
+	return bsearch(&ino, s->covers->inos, s->covers->count, sizeof ino, compare) != NULL;
+}
+
+bool covers_may_be_open(const struct session *s, const struct shm_node *node)
+{
+	return atomic_load(&node->opens_cached) || atomic_load(&node->opens_passthrough) ||
+	       (s->no_open && node->flags & SHM_NODE_PAGES);
+}
+
+static bool replace_unused(struct session *s, struct shm_node *node, const struct nodes_key *key)
+{
+	LOCK_GUARD(&s->opens_lock);
+	if (covers_may_be_open(s, node) || hash_table_find(&s->opens.by_node, atomic_load(&node->id), NULL))
+		return false;
+	node->flags &= SHM_NODE_LISTED;
+	nodes_move(s->nodes, node, key);
+	s->replacements++;
+	return true;
+}
+
+bool covers_replace(struct session *s, struct shm_node *node, const struct nodes_key *key)
+{
+	if (!replace_unused(s, node, key))
+		return false;
+	/* The old pages must be gone before the next open. No READ holds one locked, unless files are read without being opened. */
+	if (s->no_open)
+		notify_inode(s, atomic_load(&node->id));
+	else
+		(void)fuse_lowlevel_notify_inval_inode(s->fuse, atomic_load(&node->id), 0, 0);
+	return true;
+}
