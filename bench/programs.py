@@ -220,6 +220,15 @@ def docker_registry() -> str:
     return str(_unpacked("docker-registry", "docker-registry"))
 
 
+def etcd():
+    return _unpacked("etcd", "etcd-server")
+
+
+def promtool():
+    """Debian 12 has no package of that name."""
+    return _unpacked("promtool", "promtool", "prometheus")
+
+
 def prometheus():
     return _unpacked("prometheus", "prometheus")
 
