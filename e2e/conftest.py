@@ -9,7 +9,7 @@ import stat
 import pytest
 
 from harness import ROOT, WITHOUT, Origin, Instance, build_dir, leftovers, free_port, own_folder
-from releases import copy_release
+from releases import LAST, Past, copy_release, is_recorded
 
 
 # Libraries of hundreds of MiB, which only the long proofs install (mk/programs.sh).
@@ -69,8 +69,11 @@ def pytest_collection_modifyitems(items):
     mark_listed(items, "slow")
     mark_listed(items, "long")
     for item in items:
+        params = getattr(getattr(item, "callspec", None), "params", {})
         if "released" in item.fixturenames:
-            item.add_marker("long")
+            item.add_marker("long" if params.get("released", LAST) == LAST else "slow")
+        if "past" in params:
+            item.add_marker("long" if params["past"] == LAST or is_recorded(params["past"]) else "slow")
     items[:] = [item for item in items if not any(mark.args[0] in WITHOUT for mark in item.iter_markers("needs"))]
     reason = why_not()
     if reason and os.environ.get("CI") == "true":
@@ -120,7 +123,10 @@ def origin(folder, request):
     """bench/origin: our own S3-like server with faults, serving folder/s3. An indirect parameter gives its options."""
     root = folder / "s3"
     root.mkdir()
-    server = Origin(root, *getattr(request, "param", ()))
+    if "past" in request.fixturenames:
+        server = Origin(root, "--portable-etags", host=request.getfixturevalue("past").host, port=19000)
+    else:
+        server = Origin(root, *getattr(request, "param", ()))
     yield server
     server.stop()
 
@@ -140,8 +146,15 @@ def instance(folder, request):
 @pytest.fixture
 def released(folder, request):
     """A copy of a release's programs, which cannot start from a private home directory. The parameter is its commit, by default that
-    of the previous release."""
-    return copy_release(getattr(request, "param", ""), folder / "released")
+    of the previous release. Only the slow suite builds older ones."""
+    return copy_release(getattr(request, "param", LAST), folder / "released")
+
+
+@pytest.fixture
+def past(folder, request):
+    """What a release has stored. The parameter is its commit."""
+    others = [str(value) for name, value in sorted(request.node.callspec.params.items()) if name != "past"]
+    return Past(request.param, "-".join([request.node.originalname.removeprefix("test_"), *others]), folder)
 
 
 @pytest.fixture

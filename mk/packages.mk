@@ -7,7 +7,7 @@ BUILD_PACKAGES := $(sort gcc $(COMPILER)) make pkg-config libgrpc-dev libprotobu
 	libnghttp2-dev libkrb5-dev libgnutls28-dev libunistring-dev libldap-dev librocksdb-dev libfabric-dev
 RUN_PACKAGES := python3 python3-venv iproute2 fuse3
 TEST_PACKAGES := libcmocka-dev fio curl git e2fsprogs xfsprogs nginx-light openssl rsync iproute2 nftables libfaketime \
-	libltdl7 libwrap0 util-linux-extra mold
+	libltdl7 libwrap0 util-linux-extra mold xz-utils
 # Lint, and the long suites.
 DEVELOPER_PACKAGES := ccache $(CLANG) clang-tidy-22 clang-format-22 cppcheck shellcheck codespell universal-ctags libclang-rt-22-dev \
 	debootstrap python3-pytest python3-boto3 buildah

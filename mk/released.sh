@@ -1,7 +1,7 @@
 #!/bin/sh
 # released.sh [--quick] [COMMIT [TARGET...]] - prints the directory that holds the source of a release, with its programs in build/. The
 # compatibility tests start from it. It is built from the git history on first use. Exits with 3 if this clone lacks the commit.
-# The releases are f15f34a, 6b83615, 88e1644, 97ca6ad1, 6ff2012f and 34d505b1 (the default).
+# The releases are f15f34a, 6b83615, 88e1644, 97ca6ad1, 6ff2012f, 34d505b1 and 30e76112 (the default).
 # --quick also accepts an unoptimized build, which takes less than half the time. Benchmarks must not use it.
 # Each TARGET of its Makefile is built too.
 set -eu
@@ -10,7 +10,7 @@ if [ "${1:-}" = --quick ]; then
 	quick=true
 	shift
 fi
-commit=${1:-34d505b1}
+commit=${1:-30e76112}
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/larder
 tree=$cache/released-$commit
 [ $# = 0 ] || shift

@@ -1,13 +1,15 @@
 #!/bin/sh
-# replay.sh BUILD SEED COUNT SIMULATION... - records COUNT histories of each scenario at each released format, and replays them
-# through this build and through the last release. Replies and records must be equal after every request. With REPLAY_ALL=1, it
-# also compares with the release that defined each format, which takes a build of each.
-# This build's node serves no format before 5, so the same simulations of 0.5.0 record those.
+# replay.sh BUILD SEED COUNT SIMULATION... - replays histories of each released format through this build and through the last release.
+# Replies and records must be equal after every request. With REPLAY_ALL=1, it also compares with the release that defined each format,
+# which takes a build of each.
+# The simulations make COUNT new histories of each scenario at the formats that this build's node serves. Those of older formats are in
+# common/namespace/recorded; LARDER_RECORD_OLD=1 makes them again, with the simulations of 0.5.0.
 set -eu
 build=$1 seed=$2 count=$3
 shift 3
 dir=$build/replay
-last=34d505b1
+last=30e76112
+recordings=common/namespace/recorded
 passed=0 failed=0
 rm -rf "$dir"
 mkdir -p "$dir"
@@ -45,18 +47,24 @@ compare() { # RELEASE FORMAT FORMAT-OF-HISTORIES SKIP
 
 echo "seed $seed"
 compile . "$build" "$dir/current"
-record 5 "$@"
 record 6 "$@"
-old_simulations=$(for name in simulation histories outcomes progress rollback rewrites jobs delegation failover; do
-	echo "build/cache-node/write/${name}_test"
-done)
-old_simulations="$old_simulations build/cache-node/fuse/writable/requests_test"
-# shellcheck disable=SC2086 # a list of targets
-tree=$(sh mk/released.sh --quick $last $old_simulations)
-for format in 1 2 3 4; do
-	for simulation in $old_simulations; do
-		record $format "$tree/$simulation"
+record 7 "$@"
+if [ -n "${LARDER_RECORD_OLD:-}" ]; then
+	old_simulations=$(for name in simulation histories outcomes progress rollback rewrites jobs delegation failover; do
+		echo "build/cache-node/write/${name}_test"
+	done)
+	old_simulations="$old_simulations build/cache-node/fuse/writable/requests_test"
+	# shellcheck disable=SC2086 # a list of targets
+	tree=$(sh mk/released.sh --quick 34d505b1 $old_simulations)
+	for format in 1 2 3 4 5; do
+		for simulation in $old_simulations; do
+			record $format "$tree/$simulation"
+		done
+		xz -9 <"$dir/histories-$format" >"$recordings/histories-$format.xz"
 	done
+fi
+for format in 1 2 3 4 5; do
+	xz -d <"$recordings/histories-$format.xz" >"$dir/histories-$format"
 done
 
 check() { # RELEASE FORMAT
@@ -68,7 +76,7 @@ check() { # RELEASE FORMAT
 	compare "$1" "$2" $(($2 + 1)) 0
 }
 
-for format in 1 2 3 4 5; do
+for format in 1 2 3 4 5 6; do
 	check $last $format
 done
 if [ -n "${REPLAY_ALL:-}" ]; then
@@ -76,6 +84,7 @@ if [ -n "${REPLAY_ALL:-}" ]; then
 	check 88e1644 2
 	check 97ca6ad1 3
 	check 6ff2012f 4
+	check 34d505b1 5
 fi
 echo "replay: $passed passed, $failed failed, 0 skipped"
 [ "$failed" -eq 0 ]

@@ -27,7 +27,10 @@ suite-replay: $(filter-out %/fleet_test %/scale_test %/eviction_test,$(WRITE_SIM
 suite-smoke: $(IMAGES) $(B)/bin/kubectl-larder $(B)/bench/larder-origin ## the main path on Kubernetes (in CI)
 	@LARDER_PART=smoke $(E2E) e2e/k8s/test_smoke.py
 
-suite-lint: tidy docs ## `make tidy` and `make docs` (in CI)
+# The analyzers take a quarter of an hour for the whole tree.
+LAST_RELEASE := 30e76112
+suite-lint: TIDY_OPTIONS := --analyze-since $(LAST_RELEASE)
+suite-lint: tidy docs ## `make docs` and `make tidy`, whose analyzers read what changed since the last release (in CI)
 
 # ---- the others ----
 
@@ -43,7 +46,7 @@ suite-switches: build ## mounts with each fast path off (WITHOUT=), and writes w
 		$(E2E) -n $(E2E_JOBS) -m 'not (slow or cluster or heavy)' e2e/writes $(ARGS)
 
 # Under ThreadSanitizer, some simulations of the write path exceed the usual time limit.
-suite-compilers: ## the unit tests under ThreadSanitizer, and built by clang
+suite-compilers: tidy ## the analyzers on all files; the unit tests under ThreadSanitizer, and built by clang
 	@TEST_SECONDS=1500 $(MAKE) $(PARALLEL) check B=$(B)/tsan SANITIZE=thread ALL_SEEDS=1
 	@$(MAKE) $(PARALLEL) check B=$(B)/asan SANITIZE=address ALL_SEEDS=1
 	@$(MAKE) $(PARALLEL) check B=$(B)/clang CC=$(CLANG)

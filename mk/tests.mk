@@ -61,7 +61,7 @@ e2e: build $(LIVE_TOOLS) $(IMAGES)
 
 tidy: $(PB_HEADERS)
 	@python3 mk/tidy_test.py 2>$(B)/tidy_test.log || { cat $(B)/tidy_test.log; exit 1; }
-	@CC=$(CC) python3 mk/tidy.py --build $(B)
+	@CC=$(CC) python3 mk/tidy.py --build $(B) $(TIDY_OPTIONS)
 SINCE ?= origin/main
 tidy-changed: $(PB_HEADERS)
 	@CC=$(CC) python3 mk/tidy.py --build $(B) $(or $(FILES),--since $(SINCE))

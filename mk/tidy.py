@@ -6,6 +6,8 @@ what, and which files decide without doing I/O, are the tables below: they are t
 """
 import argparse
 import fnmatch
+import functools
+import itertools
 import os
 import re
 import subprocess
@@ -241,6 +243,16 @@ def tree_files():
 def changed_files(commit):
     commands = (["diff", "-z", "--name-only", "--merge-base", commit], ["ls-files", "-z", "--others", "--exclude-standard"])
     return {name for command in commands for name in subprocess.check_output(["git", *command], text=True).split("\0")}
+
+
+def units_for(changed, files):
+    """The C files to analyze for a change: those that changed, and for each changed header one that includes it."""
+    units = [f for f in files if f.endswith(".c")]
+    chosen = [f for f in units if f in changed]
+    for header in sorted(f for f in files if f.endswith(".h") and f in changed):
+        users = (f for f in chosen + units if f'#include "{header}"' in read(f))
+        chosen = list(dict.fromkeys(chosen + list(itertools.islice(users, 1))))
+    return chosen
 
 
 def matches(path, patterns):
@@ -622,6 +634,7 @@ def main():
     parser.add_argument("--build", default="build", help="build folder, for generated headers and the cache")
     parser.add_argument("--only", default="", help="own,crds,headers,format,spelling,shell,python,clang-tidy,cppcheck")
     parser.add_argument("--since", metavar="COMMIT", help="only files that changed since the merge base with this commit")
+    parser.add_argument("--analyze-since", metavar="COMMIT", help="clang-tidy and cppcheck read only what changed since this commit")
     parser.add_argument("files", nargs="*", help="only these files")
     options = parser.parse_args()
     files = whole_tree = tree_files()
@@ -632,7 +645,9 @@ def main():
         print("tidy: no files to check")
         return 0
     parts = [("own", lambda found: check_tree(files, found, whole_tree))]
-    parts += [(name, lambda found, run=run: run(files, options.build, found)) for name, run in tidy_tools.PARTS]
+    analyzed = units_for(changed_files(options.analyze_since), files) if options.analyze_since else files
+    parts += [(name, functools.partial(run, analyzed if name in ("cppcheck", "clang-tidy") else files, options.build))
+              for name, run in tidy_tools.PARTS]
     wanted = set(filter(None, options.only.split(",")))
     count, passed, failed, notes = 0, 0, 0, []
     for name, run in parts:

@@ -27,6 +27,7 @@ static void usage(FILE *to)
 		    "  --order bytes|folders    of listings; folders: as a walk of them (default bytes)\n"
 		    "  --delimiter              listings honor the delimiter /\n"
 		    "  --amazon                 listings have the Server header of Amazon S3\n"
+		    "  --portable-etags         a copy of a file has its etag, if it has its time\n"
 		    "  --first-byte-ms N        wait before every answer\n"
 		    "  --rate N                 body bytes a second in all\n"
 		    "  --connection-rate N      body bytes a second of each connection\n"
@@ -115,6 +116,9 @@ static int take_option(struct options *o, int c, const char *name, const char *v
 	case 'A':
 		o->server.as_amazon = true;
 		break;
+	case 'E':
+		store_use_portable_etags();
+		break;
 	case 'a':
 		return take_auth(o, value);
 	default:
@@ -132,6 +136,7 @@ static int parse_options(int argc, char **argv, struct options *ret)
 		{"order", required_argument, NULL, 'o'},
 		{"delimiter", no_argument, NULL, 'd'},
 		{"amazon", no_argument, NULL, 'A'},
+		{"portable-etags", no_argument, NULL, 'E'},
 		{"first-byte-ms", required_argument, NULL, 'f'},
 		{"slice-ms", required_argument, NULL, 'L'},
 		{"rate", required_argument, NULL, 'R'},

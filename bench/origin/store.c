@@ -227,11 +227,18 @@ static void describe(const struct made_up *m, struct store_object *ret)
 
 /* ---- files ---- */
 
+static bool portable_etags;
+
+void store_use_portable_etags(void)
+{
+	portable_etags = true;
+}
+
 static void describe_file(const struct stat *st, struct store_object *ret)
 {
 	*ret = (struct store_object){.size = (uint64_t)st->st_size, .fd = -1};
 	ret->mtime_ns = (int64_t)st->st_mtim.tv_sec * NS_PER_S + st->st_mtim.tv_nsec;
-	uint64_t a = synthetic_mix((uint64_t)ret->mtime_ns ^ st->st_ino << 32),
+	uint64_t a = synthetic_mix((uint64_t)ret->mtime_ns ^ (portable_etags ? 0 : st->st_ino << 32)),
 		 b = synthetic_mix(a + ret->size);
 	(void)snprintf(ret->etag, sizeof ret->etag, "%016llx%016llx", (unsigned long long)a,
 		       (unsigned long long)b);

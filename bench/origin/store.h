@@ -22,6 +22,9 @@ MUST_CHECK int store_new(const char *root, bool by_folders, struct store **ret);
 struct store *store_free(struct store *s);
 DEFINE_CLEANUP(struct store *, store_free)
 
+/* Leaves inode numbers out of the etags of files, in all stores. Call it before any thread starts. */
+void store_use_portable_etags(void);
+
 /* Adds made-up objects by "BUCKET/KEY:SIZE" or "BUCKET/KEY:SIZExCOUNT" (keys then end in -0000000, -0000001 ...); SIZE may
  * end in K, M, G, T. Before the first request. 0, -EINVAL, -ENOMEM. */
 MUST_CHECK int store_add(struct store *s, const char *spec);

@@ -3,7 +3,7 @@
 #define COMMON_BASE_VERSION_H
 
 /* The release number. The Makefile reads it from this line; charts/larder/Chart.yaml must agree. */
-#define LARDER_VERSION "0.6.0"
+#define LARDER_VERSION "0.7.0"
 
 /*
  * Prints the output of --version to stdout: "PROGRAM VERSION (commit COMMIT)", or an object with the keys "version" and

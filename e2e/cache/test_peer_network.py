@@ -155,7 +155,6 @@ def mixed_cluster(folder, stack, released, monkeypatch, options, **spec):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("released", ["34d505b1"], indirect=True)
 def test_replicas_between_the_last_release_and_this_one_are_identical(folder, released, monkeypatch):
     sizes = [(64 << 10) + 1, MIB, 17 * MIB + 77]
     with contextlib.ExitStack() as stack:
@@ -172,7 +171,6 @@ def test_replicas_between_the_last_release_and_this_one_are_identical(folder, re
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("released", ["34d505b1"], indirect=True)
 @pytest.mark.parametrize("options", [[], ["--peer-plaintext"]], ids=["tls", "plaintext"])
 def test_a_node_of_the_last_release_reads_from_a_new_one_and_serves_it(folder, released, monkeypatch, options):
     files = {f"f{i}": random_bytes(3 * MIB + i, i) for i in range(16)}

@@ -171,8 +171,8 @@ class TestStoppedUpgrade:
         assert (store.root / "bucket/back/file").read_text() == "back\n"
 
 
-class TestStoppedUpgradeFrom6ff2012f(TestStoppedUpgrade):
-    RELEASE = "6ff2012f"
+class TestStoppedUpgradeFrom34d505b1(TestStoppedUpgrade):
+    RELEASE = "34d505b1"
 
 
 class TestUpgradeUnderWriters:
@@ -181,7 +181,7 @@ class TestUpgradeUnderWriters:
         yes $i | head -c 100000 | dd of=$i.tmp conv=fsync status=none && mv $i.tmp $i && echo $i >&3 && echo $i || echo failed; sleep 0.3
         done 2>&1; exec 3>&-; echo stopped; sleep 86400"""
     MODES = {"through": "WriteThrough", "back": "WriteBack", "scratch": "Scratch"}
-    RELEASE = "34d505b1"
+    RELEASE = "30e76112"
 
     def test_no_write_fails_or_is_lost_from_the_release_and_back(self, cluster, store, folder):
         def written(name):

@@ -1,6 +1,6 @@
 """One day of a platform in an hour (make test SUITE=soak-platform): three tenants work while Larder is upgraded and faults are injected.
 
-The run starts on release 34d505b1. Each fault must show in status and then clear, and excuses only the errors that it names.
+The run starts on release 30e76112. Each fault must show in status and then clear, and excuses only the errors that it names.
 No fault excuses a wrong byte or a lost write. The last third has no restarts, so that leaks can show.
 From the upgrade on, a schedule takes a snapshot of one job's checkpoints every minute. Each must be a state that the job had.
 Three pods then also share a Cache volume, in which a block must be whole or absent.
@@ -35,7 +35,7 @@ from volumes import Minio, binding, secret
 pytestmark = [pytest.mark.cluster, pytest.mark.heavy]
 SECONDS = int(os.environ.get("LARDER_SOAK_SECONDS", "3600"))
 SEED = int(os.environ.get("SEED", "1"))
-RELEASE = "34d505b1"
+RELEASE = "30e76112"
 KEPT_SNAPSHOTS = 3
 STAGING_MIB = 256  # of each node
 WRITE_BACK = {"mode": "WriteBack", "scopes": ["*"]}

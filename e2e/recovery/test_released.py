@@ -9,14 +9,13 @@ import subprocess
 import pytest
 from harness import both_profiles, build_dir, random_bytes, s3_dataset, wait_for
 from loads import fill, run_load
-from masters import Group
-from releases import crash
+from masters import Group, Master
+from releases import LAST, OLDER, compressible_bytes, crash
 from test_upgrade import programs_of, upgrade
 
-RELEASES = ["f15f34a", "6b83615", *(pytest.param(one, marks=pytest.mark.slow) for one in ("88e1644", "97ca6ad1", "6ff2012f")), "34d505b1"]
-each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
+each_release = pytest.mark.parametrize("past", [*OLDER, LAST], indirect=True)
 # Small files are stored in packs, large ones in files of their own.
-FILES = {"large": random_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
+FILES = {"large": compressible_bytes((6 << 20) + 17, 1), "empty": b"", **{f"small/{i}": random_bytes(900 + i, i) for i in range(20)}}
 
 
 def contents(instance):
@@ -28,21 +27,23 @@ def versions(instance):
 
 
 @each_release
-def test_state_and_cache_of_the_release_open_whole(released, origin, instance, monkeypatch):
-    for name, data in FILES.items():
-        origin.put(name, data)
-    origin.put("removed", b"only in version 1")
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
+def test_state_and_cache_of_the_release_open_whole(past, origin, instance):
+    def in_the_release():
+        for name, data in FILES.items():
+            origin.put(name, data)
+        origin.put("removed", b"only in version 1")
         instance.start(s3_dataset(origin.endpoint))
         origin.delete("removed")
         instance.cli("sync", "data", check=0)
         wait_for("version 2", lambda: "removed" not in os.listdir(instance.mount))
         assert contents(instance) == FILES
         instance.cli("load", "data", check=0)
-        before = versions(instance)
+        found = sorted(versions(instance))
         instance.down()
         instance.up_process.wait(60)
+        return found
+
+    before = set(map(tuple, past.run(in_the_release)))
     origin.stop()  # whatever is read now comes from what the release stored
 
     instance.start(s3_dataset(origin.endpoint))
@@ -67,23 +68,26 @@ def test_read_only_datasets_roll_back_to_the_release(released, origin, instance,
 
 @each_release
 @pytest.mark.parametrize("with_index", [True, False])
-def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, monkeypatch, request, with_index):
-    files = {name: data for name, data in FILES.items() if name.startswith("small/")}
-    for name, data in files.items():
-        origin.put(name, data)
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
-        instance.profile = "SmallFiles"
+def test_packs_of_the_release_are_read_and_evicted(past, origin, instance, with_index):
+    def in_the_release():
+        for name, data in files.items():
+            origin.put(name, data)
         instance.start(s3_dataset(origin.endpoint))
         assert contents(instance) == files
         instance.cli("load", "data", check=0)
-        cached_bytes = instance.json("status")["datasets"][0]["cached_bytes"]
+        cached = instance.json("status")["datasets"][0]["cached_bytes"]
         instance.down()
         instance.up_process.wait(60)
+        assert sum(pack.stat().st_blocks * 512 for pack in instance.folder.rglob("objects/packs/*")) >= cached
+        return cached
+
+    files = {name: data for name, data in FILES.items() if name.startswith("small/")}
+    instance.profile = "SmallFiles"
+    cached_bytes = past.run(in_the_release)
     packs = list(instance.folder.rglob("objects/packs/*"))
-    if request.node.callspec.params["released"] in ("f15f34a", "6b83615"):  # later ones pack small objects densely
+    if past.commit in ("f15f34a", "6b83615"):  # later ones pack small objects densely
         assert cached_bytes == len(files) * 8192
-    assert sum(pack.stat().st_blocks * 512 for pack in packs) >= cached_bytes > sum(map(len, files.values()))
+    assert packs and cached_bytes > sum(map(len, files.values()))
     if not with_index:
         (packs[0].parents[2] / "index").unlink()
     origin.reset()
@@ -97,26 +101,29 @@ def test_packs_of_the_release_are_read_and_evicted(released, origin, instance, m
 
 
 @each_release
-def test_a_backup_of_the_release_restores_whole(released, folder, monkeypatch):
+def test_a_backup_of_the_release_restores_whole(past, folder):
     def larder_master(*words):
         return subprocess.run([build_dir() / "bin/larder", "master", *words], stdout=subprocess.PIPE, check=True, timeout=60).stdout
 
-    monkeypatch.setenv("LARDER_BUILD", str(released))
-    group, backup = Group(folder, 1), folder / "backup"
-    try:
-        group.leader()
-        fill(group, "space", 50)
-        run_load(group, "--space", "space", "--heads", 2, "--rate", 30, role="node")
-        written = json.loads(group.run("backup", backup, "-o", "json"))
-        assert written["records"] > 50 and written["versions"] == 2
-        master = group.masters[1]
-        master.end()
-        shutil.rmtree(master.state)
-        monkeypatch.undo()
+    def in_the_release():
+        (folder / "old").mkdir()
+        old = Group(folder / "old", 1)
+        try:
+            old.leader()
+            fill(old, "space", 50)
+            run_load(old, "--space", "space", "--heads", 2, "--rate", 30, role="node")
+            return json.loads(old.run("backup", backup, "-o", "json"))
+        finally:
+            old.end()
 
-        assert json.loads(larder_master("verify", backup, "-o", "json")).items() >= written.items()
+    backup = folder / "backup"
+    written = past.run(in_the_release)
+    assert written["records"] > 50 and written["versions"] == 2
+    assert json.loads(larder_master("verify", backup, "-o", "json")).items() >= written.items()
+    group = Group(folder, 0)
+    try:
+        master = group.masters[1] = Master(group, 1)
         larder_master("restore", backup, "1", "--state", master.state)
-        master.program = build_dir() / "libexec/larder/larder-master"
         master.start()
         group.leader()
         again = json.loads(group.run("backup", folder / "again", "-o", "json"))
@@ -158,7 +165,7 @@ def test_an_upgrade_from_the_release_keeps_open_files(released, origin, instance
     wait_for("the new version", (instance.mount / "added").exists)
 
 
-@pytest.mark.parametrize("released", ["f15f34a", pytest.param("6ff2012f", marks=pytest.mark.slow)], indirect=True)
+@pytest.mark.parametrize("released", ["f15f34a", "34d505b1"], indirect=True)
 def test_a_live_upgrade_from_an_older_release_is_refused(released, origin, instance, monkeypatch):
     origin.put("file", b"data")
     with monkeypatch.context() as old:
@@ -166,7 +173,7 @@ def test_a_live_upgrade_from_an_older_release_is_refused(released, origin, insta
         instance.start(s3_dataset(origin.endpoint))
     before = programs_of(instance), instance.worker_pid()
     done = upgrade(instance, build_dir())
-    assert done.returncode == 1 and "upgrade it to 0.5.0 first" in done.stderr and f"larder down {instance.name}" in done.stderr
+    assert done.returncode == 1 and "upgrade it to 0.6.0 first" in done.stderr and f"larder down {instance.name}" in done.stderr
     assert (programs_of(instance), instance.worker_pid()) == before and contents(instance) == {"file": b"data"}
 
 

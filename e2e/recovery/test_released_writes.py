@@ -12,15 +12,17 @@ import sys
 import pytest
 
 import snapshots
-from harness import build_dir, random_bytes, wait_for
-from releases import copy_release, crash
+from harness import build_dir, wait_for
+from releases import LAST, OLDER, compressible_bytes, crash
 from test_upgrade import programs_of, upgrade
 from writable import GIVE_UP_SOON, MIB, Cluster, HeldCluster, files_of, flush, restart_empty, writable
 
-BEFORE_FORMAT_3 = ["6b83615", pytest.param("88e1644", marks=pytest.mark.slow)]
-RELEASES = [*BEFORE_FORMAT_3, *(pytest.param(one, marks=pytest.mark.slow) for one in ("97ca6ad1", "6ff2012f")), "34d505b1"]
-each_release = pytest.mark.parametrize("released", RELEASES, indirect=True)
-DATA = random_bytes(MIB + 1, 1)
+BEFORE_FORMAT_3 = ["6b83615", "88e1644"]
+RELEASES = [*OLDER[1:], LAST]  # those with writes
+each_release = pytest.mark.parametrize("past", RELEASES, indirect=True)
+DATA = compressible_bytes(MIB + 1, 1)
+BURST = {f"burst/{i}": b"%d" % i for i in range(150)}
+CHANGED = {"closed": DATA, "rewritten": b"second version", "target": b"stored", **BURST}
 # Empties a file, writes to it and syncs it, and keeps it open until its input ends.
 HOLD_OPEN = """import os, sys
 fd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_TRUNC); os.write(fd, b'synced'); os.fsync(fd); print(flush=True); input()"""
@@ -49,35 +51,34 @@ def write_synced(path, data):
 
 
 def make_pending_changes(root):
-    """Changes the files deleted, moved and rewritten, and adds others. Returns all files. From 0.3.0 on, the many small ones go
-    through a delegation's log."""
+    """Changes the files deleted, moved and rewritten, and adds others, which leaves CHANGED. From 0.3.0 on, the many
+    small ones go through a delegation's log."""
     write_synced(root / "closed", DATA)
     write_synced(root / "rewritten", b"second version")
     (root / "moved").rename(root / "target")
     (root / "deleted").unlink()
     (root / "burst").mkdir()
-    burst = {f"burst/{i}": b"%d" % i for i in range(150)}
-    for name, data in burst.items():
+    for name, data in BURST.items():
         write_synced(root / name, data)
-    return {"closed": DATA, "rewritten": b"second version", "target": b"stored", **burst}
 
 
 @pytest.mark.parametrize("mode", ["WriteBack", "Scratch"])
 @each_release
-def test_pending_writes_survive_the_kill_of_a_release(released, origin, instance, monkeypatch, request, mode):
-    document = writable(origin, mode, source=GIVE_UP_SOON)
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
-        root = instance.start(document).mount
-    for name in "deleted", "moved", "rewritten":
-        write_synced(root / name, b"stored")
-    flush(instance)
-    origin.fault(match="PUT ", status=503)
-    origin.fault(match="DELETE ", status=503)
-    expected = make_pending_changes(root) | {"open": b"synced"}
-    with held_open(root / "open"):
-        crash(instance)
-    if request.node.callspec.params["released"] not in ("6b83615", "88e1644"):
+def test_pending_writes_survive_the_kill_of_a_release(past, origin, instance, mode):
+    def in_the_release():
+        instance.start(document)
+        for name in "deleted", "moved", "rewritten":
+            write_synced(root / name, b"stored")
+        flush(instance)
+        origin.fault(match="PUT ", status=503)
+        origin.fault(match="DELETE ", status=503)
+        make_pending_changes(root)
+        with held_open(root / "open"):
+            crash(instance)
+
+    document, root, expected = writable(origin, mode, source=GIVE_UP_SOON), instance.mount, CHANGED | {"open": b"synced"}
+    past.run(in_the_release)
+    if past.commit not in BEFORE_FORMAT_3:
         assert list(instance.tier.glob("larder/staging/*/log-*"))
     origin.heal()
     instance.start(document)
@@ -86,26 +87,27 @@ def test_pending_writes_survive_the_kill_of_a_release(released, origin, instance
     assert mode == "Scratch" or files_of(origin.root / "bucket") == expected
 
 
-@pytest.mark.parametrize("released", RELEASES[1:], indirect=True)
-def test_a_spilled_file_survives_the_kill_of_a_release(released, origin, instance, monkeypatch):
+@pytest.mark.parametrize("past", RELEASES[1:], indirect=True)
+def test_a_spilled_file_survives_the_kill_of_a_release(past, origin, instance):
     """The file is larger than the staging area, so its start is in temporary objects."""
-    document, data = writable(origin), random_bytes(40 * MIB, 2)
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
-        root = instance.start(document, disk="24Mi").mount
-    with contextlib.suppress(OSError), open(root / "large", "wb", buffering=0) as out:
-        for at in range(0, len(data), MIB):
-            out.write(data[at:at + MIB])
-        os.fsync(out.fileno())
-        crash(instance)
-    assert instance.up_process.poll() is not None
+    def in_the_release():
+        instance.start(document, disk="24Mi")
+        with contextlib.suppress(OSError), open(root / "large", "wb", buffering=0) as out:
+            for at in range(0, len(data), MIB):
+                out.write(data[at:at + MIB])
+            os.fsync(out.fileno())
+            crash(instance)
+        assert instance.up_process.poll() is not None
+
+    document, root, data = writable(origin), instance.mount, compressible_bytes(40 * MIB, 2)
+    past.run(in_the_release)
     instance.start(document, disk="24Mi")
     flush(instance)
     assert (origin.root / "bucket/large").read_bytes() == data
     assert (root / "large").read_bytes() == data
 
 
-@each_release
+@pytest.mark.parametrize("released", RELEASES, indirect=True)
 def test_three_killed_masters_agree_although_one_was_lagging(released, folder, monkeypatch):
     """This is also the stopped upgrade of plain machines: the masters start first, then the operator and the nodes."""
     with contextlib.ExitStack() as stack:
@@ -120,7 +122,7 @@ def test_three_killed_masters_agree_although_one_was_lagging(released, folder, m
         c.origin.fault(match="PUT ", status=503)
         c.origin.fault(match="DELETE ", status=503)
         masters[2].end(signal.SIGKILL)
-        expected = make_pending_changes(node.mount)
+        make_pending_changes(node.mount)
         c.operator.kill()
         for master in masters:
             master.end(signal.SIGKILL)
@@ -133,7 +135,7 @@ def test_three_killed_masters_agree_although_one_was_lagging(released, folder, m
         c.start_operator()
         c.start(node)
         flush(node)
-        assert files_of(node.mount) == files_of(c.bucket) == expected
+        assert files_of(node.mount) == files_of(c.bucket) == CHANGED
         wait_for("equal replicas", lambda: {(group["applied"], group["hash"]) for number in (1, 2, 3)
                                             for group in c.group.of(number)["data_groups"]}, 90, lambda found: len(found) == 1)
         assert not any(master.said("state differs") for master in masters)
@@ -200,22 +202,21 @@ def test_up_with_a_held_format_rolls_back_with_its_pending_writes(released, orig
 
 
 @each_release
-def test_pending_writes_in_a_backup_are_uploaded(released, origin, instance, folder, monkeypatch):
-    document, state = writable(origin, source=GIVE_UP_SOON), instance.state / "master"
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
-        root = instance.start(document).mount
+def test_pending_writes_in_a_backup_are_uploaded(past, origin, instance, folder):
+    def in_the_release():
+        instance.start(document)
         origin.fault(match="PUT ", status=503)
         (root / "closed").write_bytes(DATA)
         (root / "link").symlink_to("closed")
         instance.cli("master", "backup", folder / "backup", check=0)
-        instance.down("--force")
-        instance.up_process.wait(60)
-    shutil.rmtree(state)
+        stop(instance)
+        shutil.rmtree(state)
+
+    document, root, state = writable(origin, source=GIVE_UP_SOON), instance.mount, instance.state / "master"
+    past.run(in_the_release)
     subprocess.run([build_dir() / "bin/larder", "master", "restore", folder / "backup", "1", "--state", state], check=True)
     subprocess.run(["chown", "-R", "--reference", instance.state, state], check=True)
     origin.heal()
-    instance.log.close()
     instance.start(document)
     flush(instance)
     assert (root / "link").read_bytes() == (origin.root / "bucket/closed").read_bytes() == DATA
@@ -252,7 +253,7 @@ def test_a_dataset_that_is_created_under_a_held_format_rolls_back(released, orig
 
 
 def test_a_format_that_the_previous_release_holds_stops_the_upgrade(released, origin, instance, monkeypatch):
-    """Under --hold-format, 0.5.0 leaves a new Dataset at format 1."""
+    """Under --hold-format, 0.6.0 leaves a new Dataset at format 5."""
     document = writable(origin, "Scratch")
     with monkeypatch.context() as old:
         old.setenv("LARDER_BUILD", str(released))
@@ -263,7 +264,7 @@ def test_a_format_that_the_previous_release_holds_stops_the_upgrade(released, or
     assert done.returncode == 1 and "default/data" in done.stderr and "without --hold-format" in done.stderr
     assert programs_of(instance) == before
     stop(instance)
-    assert "upgrade to 0.5.0 first" in instance.try_up(document, ["--hold-format"]).stderr
+    assert "upgrade to 0.6.0 first" in instance.try_up(document, ["--hold-format"]).stderr
     assert files_of(instance.start(document).mount) == {"file": DATA}
 
 
@@ -277,7 +278,7 @@ def test_a_new_node_waits_while_masters_of_the_previous_release_hold_an_older_fo
             write_synced(node.mount / "old", DATA)
             stop(node)
         started = pool.submit(lambda: write_synced(c.start(node).mount / "new", b"new"))
-        wait_for("the reason", lambda: "hold the metadata at format 1" in (node.folder / "up.log").read_text(), 60)
+        wait_for("the reason", lambda: "hold the metadata at format 5" in (node.folder / "up.log").read_text(), 60)
         assert not started.done()
         master.end()
         del master.start
@@ -286,23 +287,8 @@ def test_a_new_node_waits_while_masters_of_the_previous_release_hold_an_older_fo
         assert files_of(node.mount) == {"old": DATA, "new": b"new"}
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("released", ["88e1644"], indirect=True)
-def test_a_mount_that_the_previous_release_has_inherited_is_made_again(released, origin, instance, folder, monkeypatch):
-    """Its kernel knows directories by ids that this release does not compute."""
-    with monkeypatch.context() as old:
-        old.setenv("LARDER_BUILD", str(released))
-        root = instance.start(writable(origin, "Scratch")).mount
-    write_synced(root / "file", DATA)
-    assert upgrade(instance, copy_release("34d505b1", folder / "previous")).returncode == 0
-    wait_for("format 5", lambda: "older format" not in instance.cli("status", check=0).stdout)
-    done = upgrade(instance, build_dir())
-    assert done.returncode == 0 and "were recreated" in done.stdout, done.stderr + instance.output()
-    assert f"{root}: this mount was made by a release before 0.5.0" in instance.output()
-    assert files_of(root) == {"file": DATA}
-
-
-def test_a_snapshot_of_the_previous_release_restores_whole_in_a_new_cluster(released, origin, instance, monkeypatch):
+@pytest.mark.parametrize("released", ["34d505b1", LAST], indirect=True)
+def test_a_snapshot_of_a_release_restores_whole_in_a_new_cluster(released, origin, instance, monkeypatch):
     document = snapshots.document(origin)
     with monkeypatch.context() as old:
         old.setenv("LARDER_BUILD", str(released))

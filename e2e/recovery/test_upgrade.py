@@ -186,7 +186,7 @@ def test_a_node_that_cannot_read_the_memory_of_the_mounts_waits_until_nobody_use
         assert not os.path.exists(up.mount / f"none-{time.monotonic()}")
     out, words = upgrading.communicate()
     assert upgrading.returncode == 0, words + up.output()
-    assert out == f"instance {up.name} runs version 0.6.0; its mounts were recreated\n"
+    assert out == f"instance {up.name} runs version 0.7.0; its mounts were recreated\n"
     assert not set(programs_of(up)) & set(before) and goes_on(up)
     assert "a mount was lost and is being recreated" in up.output()
 

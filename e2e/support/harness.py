@@ -68,10 +68,10 @@ def random_bytes(size, seed):
 class Origin:
     """build/bench/larder-origin on a port of its own."""
 
-    def __init__(self, root, *options, host="127.0.0.1", before=()):
+    def __init__(self, root, *options, host="127.0.0.1", port=0, before=()):
         self.log = open(root.parent / "origin.log", "w+b")
         self.process = subprocess.Popen(
-            [*before, build_dir() / "bench/larder-origin", "--listen", f"{host}:0", "--root", root, *options],
+            [*before, build_dir() / "bench/larder-origin", "--listen", f"{host}:{port}", "--root", root, *options],
             stdout=subprocess.PIPE, stderr=self.log)
         line = self.process.stdout.readline().decode()
         assert line.startswith("listening on "), line

@@ -268,8 +268,7 @@ static int check_uninstall(struct controller *c, const char *home, bool *ret_has
 		return err_set(
 			err, -EBUSY,
 			"uninstall refused, and nothing was deleted: pods have datasets mounted. Delete those pods and run "
-			"helm uninstall again. To keep Larder instead, run helm rollback RELEASE REVISION with the newest "
-			"revision in helm history; helm upgrade fails until then");
+			"helm uninstall again");
 	if (!r && s.has_pending)
 		return err_set(
 			err, -EBUSY,
@@ -317,10 +316,15 @@ static int clear(struct controller *c, const char *home, struct err *err)
 			return err_set(err, -ETIMEDOUT, "timed out listing Larder's objects");
 		(void)poll(NULL, 0, LOOK_MS);
 	}
-	int r = check_uninstall(c, home, &s.has_writable, err);
+	struct err refusal = {};
+	int r = check_uninstall(c, home, &s.has_writable, &refusal);
+	if (r)
+		return err_set(err, r,
+			       "%.370s. To keep Larder instead, run helm rollback RELEASE REVISION with the newest "
+			       "revision in helm history; helm upgrade fails until then",
+			       err_words(&refusal, r));
 	until_ns = clock_mono_ns() + WAIT_NS;
-	if (!r)
-		r = visit_all(&s, kinds, 2, delete_one);
+	r = visit_all(&s, kinds, 2, delete_one);
 	if (r)
 		return r;
 	while ((r = visit_all(&s, kinds, LENGTH(kinds), check_gone)) == -EAGAIN && clock_mono_ns() < until_ns)

@@ -1,17 +1,30 @@
 {{- if include "larder.enabled" . }}
 {{- $scrapers := .Values.networkPolicy.metricsNamespaces | default list }}
-{{- $guardsMetrics := not (has "*" $scrapers) }}
-{{- if and $guardsMetrics (not .Values.networkPolicy.enabled) }}
-{{- /* Policies add up, so the default one would open ports that the namespace's own policies have closed. */}}
-{{- range (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items }}
-{{- if and (ne .metadata.name "larder") (has "Ingress" .spec.policyTypes) }}{{ $guardsMetrics = false }}{{ end }}
+{{- /*
+Policies add up, so the default one would open ports that the namespace's own policies have closed. Beside those, a new policy
+admits only what Larder needs. An existing one keeps its form, whatever is added to the namespace later.
+*/}}
+{{- $policies := (lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "").items | default list }}
+{{- $own := lookup "networking.k8s.io/v1" "NetworkPolicy" .Release.Namespace "larder" }}
+{{- $isolated := false }}
+{{- if $own }}
+{{- $isolated = hasKey ($own.metadata.annotations | default dict) "larder.dev/isolated-namespace" }}
+{{- else }}
+{{- range $policies }}
+{{- $selector := .spec.podSelector | default dict }}
+{{- if and (has "Ingress" .spec.policyTypes) (or (not $selector.matchLabels) (contains "larder" (toJson $selector.matchLabels))) }}
+{{- $isolated = true }}
 {{- end }}
 {{- end }}
-{{- if or .Values.networkPolicy.enabled $guardsMetrics }}
+{{- end }}
+{{- $restricted := or .Values.networkPolicy.enabled $isolated }}
 # What goes out is left alone: stores and the API server are anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {{- include "larder.local" (list . "all" "larder") | nindent 2 }}
+  {{- if $isolated }}
+  annotations: {larder.dev/isolated-namespace: "true"}
+  {{- end }}
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/part-of: larder}
@@ -24,7 +37,7 @@ spec:
             matchExpressions:
               - {key: kubernetes.io/metadata.name, operator: In, values: {{ prepend $scrapers .Release.Namespace | uniq | toJson }}}
       {{- end }}
-    {{- if not .Values.networkPolicy.enabled }}
+    {{- if not $restricted }}
     # All other ports stay open. Larder's own are also named singly, for network plugins that do not know ranges.
     - ports: [{port: 7068}, {port: 7069}, {port: 7070}, {port: 7071}, {port: 7072}, {port: 7073}]
     - ports: [{port: 1, endPort: 7078}, {port: 7080, endPort: 65535}, {protocol: UDP}]
@@ -44,5 +57,4 @@ spec:
               - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-pool, larder-operator, larder-backup]}
     {{- end }}
     {{- include "larder.items" (list .Values.networkPolicy.extraIngress 4) }}
-{{- end }}
 {{- end }}
