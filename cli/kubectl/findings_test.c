@@ -157,10 +157,22 @@ static void a_ready_pod_on_a_home_is_chosen(void **state)
 											    "b", READY) "]");
 	cJSON *homes = json_make("[{'metadata': {'name': 'c'}}, {'metadata': {'name': 'b'}}]");
 
-	assert_true(json_is(pods_choose(pods, homes, NULL), "metadata.name", "two"));
-	assert_true(json_is(pods_choose(pods, NULL, NULL), "metadata.name", "one"));
-	assert_true(json_is(pods_choose(pods, homes, "a"), "metadata.name", "one"));
-	assert_null(pods_choose(pods, homes, "c"));
+	assert_true(json_is(pods_choose(pods, homes, NULL, NULL), "metadata.name", "two"));
+	assert_true(json_is(pods_choose(pods, NULL, NULL, NULL), "metadata.name", "one"));
+	assert_true(json_is(pods_choose(pods, homes, NULL, "a"), "metadata.name", "one"));
+	assert_null(pods_choose(pods, homes, NULL, "c"));
+	for (unsigned silent_s = 9; silent_s <= 11; silent_s += 2) {
+		char renewed[32];
+
+		(void)snprintf(renewed, sizeof renewed, "2027-01-04T15:04:%02u.000000Z", 30 - silent_s);
+		CLEANUP(cJSON_Delete)
+		cJSON *leases = json_make(
+			"[{'metadata': {'name': 'a'}, 'spec': {'renewTime': '2027-01-04T15:04:30Z'}},"
+			"{'metadata': {'name': 'b'}, 'spec': {'renewTime': $s}}]",
+			renewed);
+		assert_true(json_is(pods_choose(pods, homes, leases, NULL), "metadata.name",
+				    silent_s > 10 ? "one" : "two"));
+	}
 	cJSON_Delete(pods);
 	cJSON_Delete(homes);
 }

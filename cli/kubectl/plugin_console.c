@@ -43,7 +43,7 @@ static const cJSON *choose_pod(struct cluster *c)
 		if (pod_can_run(pod, node) && seen++ == c->turn)
 			return pod;
 	c->turn = 0;
-	return pods_choose(c->pods, NULL, node);
+	return pods_choose(c->pods, NULL, NULL, node);
 }
 
 static int run_in_pod(struct cluster *c, const char *const *args, cJSON **ret, struct err *err)

@@ -16,6 +16,8 @@
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 
+#define EXEC_TRIES 3 /* nodes */
+
 static int check_listed(const cJSON *dataset, struct err *err)
 {
 	const cJSON *ready = condition_find(json_at(dataset, "status"), "Ready");
@@ -148,8 +150,24 @@ static int run_by_exec(const struct words *w, const char *home, const struct tar
 	if (r)
 		return r;
 	CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, t);
-	const cJSON *pod = pods_choose(pods, homes, w->given[WORD_NODE]);
-	return pod ? run_in(w, home, pod, c, err) : no_pod(w, home, err);
+	CLEANUP(cJSON_Delete) cJSON *leases = NULL;
+	if (!w->given[WORD_NODE] &&
+	    cJSON_GetArraySize(pods) > 1) /* it needs a right that not all users have */
+		(void)!plugin_list(w, "leases.coordination.k8s.io", "kube-node-lease", NULL, NULL, &leases,
+				   NULL);
+	for (unsigned tries = 0; tries < EXEC_TRIES; tries++) {
+		const cJSON *pod = pods_choose(pods, homes, leases, w->given[WORD_NODE]);
+
+		if (!pod)
+			return tries ? r : no_pod(w, home, err);
+		if (c->output)
+			*c->output = mem_free(*c->output);
+		r = run_in(w, home, pod, c, err);
+		if (r != -EHOSTUNREACH)
+			break;
+		cJSON_Delete(cJSON_DetachItemViaPointer(pods, (cJSON *)(uintptr_t)pod));
+	}
+	return r;
 }
 
 static int run_by_browser(const struct words *w, const char *home, const struct target *t,

@@ -3,8 +3,11 @@
 #include <string.h>
 
 #include "api/claim_pool.h"
+#include "common/base/clock.h"
+#include "common/base/timestamp.h"
 
-#define OBJECT_NAME_MAX 253
+#define LEASE_RENEWAL_NS (10 * NS_PER_S) /* of a kubelet */
+#define OBJECT_NAME_MAX  253
 
 /* Whether @name is one that an object may have, and so none that kubectl would take for something else. */
 static bool object_name_valid(const char *name)
@@ -30,17 +33,29 @@ bool pod_can_run(const cJSON *pod, const char *node)
 	       (!node || json_is(pod, "spec.nodeName", node));
 }
 
-const cJSON *pods_choose(const cJSON *pods, const cJSON *homes, const char *node)
+static const cJSON *of_node(const cJSON *list, const cJSON *pod)
 {
-	const cJSON *any = NULL;
+	json_for_each (one, list)
+		if (json_is(pod, "spec.nodeName", json_text(one, "metadata.name")))
+			return one;
+	return NULL;
+}
+
+const cJSON *pods_choose(const cJSON *pods, const cJSON *homes, const cJSON *leases, const char *node)
+{
+	const cJSON *best = NULL;
+	int64_t best_ns = -1;
 
 	json_for_each (pod, pods) {
-		if (!pod_can_run(pod, node))
-			continue;
-		any = any ? any : pod;
-		json_for_each (home, homes)
-			if (json_is(pod, "spec.nodeName", json_text(home, "metadata.name")))
-				return pod;
+		const char *renewed = json_text(of_node(leases, pod), "spec.renewTime");
+		/* A home that is alive is never more than one renewal behind the others. */
+		int64_t heard_ns = timestamp_parse(renewed, strlen(renewed)) +
+				   (of_node(homes, pod) ? LEASE_RENEWAL_NS : 0);
+
+		if (pod_can_run(pod, node) && heard_ns > best_ns) {
+			best = pod;
+			best_ns = heard_ns;
+		}
 	}
-	return any;
+	return best;
 }

@@ -15,7 +15,8 @@ bool pod_is_of(const cJSON *pod, const char *component);
 /* Whether `larder` can be run in it: a ready one of larder-node, on @node unless that is NULL. */
 bool pod_can_run(const cJSON *pod, const char *node);
 
-/* Such a one of the list @pods, if it can be on one of the list of Nodes @homes; borrowed. NULL: there is none. */
-const cJSON *pods_choose(const cJSON *pods, const cJSON *homes, const char *node);
+/* Such a one of the list @pods, borrowed; NULL if there is none. It prefers the Nodes in @homes, and those whose Lease in @leases
+ * was renewed last, because the pod of a dead node stays ready for a minute. Both lists may be NULL. */
+const cJSON *pods_choose(const cJSON *pods, const cJSON *homes, const cJSON *leases, const char *node);
 
 #endif

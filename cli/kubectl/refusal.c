@@ -101,6 +101,8 @@ int refusal_read(const char *said, int exit_status, struct err *err)
 		return err_set(err, -ENOEXEC, "cannot run kubectl; install it in a directory on PATH");
 	if (!all[0])
 		return err_set(err, -EIO, "kubectl exited with status %d and no message", exit_status);
+	if (strstr(words, "error dialing backend")) /* so the command has not started */
+		return err_set(err, -EHOSTUNREACH, "the API server cannot reach the pod's node: %s", words);
 	if (forbidden)
 		return err_set(err, -EACCES, "user %.400s; ask an administrator for this permission",
 			       text_after(forbidden, " is forbidden: User "));

@@ -27,6 +27,8 @@ static void what_kubectl_says_becomes_a_code_and_a_sentence(void **state)
 		{"larder: /a is forbidden: User is missing\ncommand terminated with exit code 1\n", 1,
 		 -EREMOTE, "/a is forbidden: User is missing"},
 		{"command terminated with exit code 137\n", 137, -EREMOTE, "larder has failed"},
+		{"Error from server: error dialing backend: dial tcp: i/o timeout\n", 1, -EHOSTUNREACH,
+		 "the API server cannot reach the pod's node: Error from server: error dialing backend: dial tcp: i/o timeout"},
 		{"", 127, -ENOEXEC, "cannot run kubectl; install it in a directory on PATH"},
 		{"\n", 137, -EIO, "kubectl exited with status 137 and no message"},
 	};
