@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <time.h>
 
 #include "common/base/clock.h"
@@ -47,15 +48,35 @@ static int64_t take_unit(const char **at)
 	return 0;
 }
 
+static bool take_word(const char **at, const char *word)
+{
+	size_t len = strlen(word);
+
+	if (strncasecmp(*at, word, len) != 0 || isalpha((unsigned char)(*at)[len]))
+		return false;
+	*at += len + strspn(*at + len, " ");
+	return true;
+}
+
+static bool take_number(const char **at, size_t digits_max, int *ret)
+{
+	size_t digits = strspn(*at, "0123456789");
+
+	return digits && digits <= digits_max && take_digits(at, digits, ret);
+}
+
 static bool parse_relative(const char *at, int64_t now_ns, int64_t *ret)
 {
 	int64_t seconds = now_ns / NS_PER_S;
 
+	if (strcasecmp(at, "yesterday") == 0)
+		at = "1 day ago";
+	else if (strcasecmp(at, "now") == 0 || strcasecmp(at, "today") == 0)
+		at = "0s ago";
 	do {
-		size_t digits = strspn(at, "0123456789");
-		int count;
+		int count = 1;
 
-		if (!digits || digits > 9 || !take_digits(&at, digits, &count))
+		if (!take_word(&at, "a") && !take_word(&at, "an") && !take_number(&at, 9, &count))
 			return false;
 		at += strspn(at, " ");
 		int64_t unit = take_unit(&at);
@@ -68,47 +89,104 @@ static bool parse_relative(const char *at, int64_t now_ns, int64_t *ret)
 	return true;
 }
 
-static bool take_date(const char **at, struct tm *tm)
-{
-	if (!take_digits(at, 4, &tm->tm_year) || !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mon) ||
-	    !take_char(at, "-") || !take_digits(at, 2, &tm->tm_mday))
-		return false;
-	tm->tm_year -= 1900;
-	tm->tm_mon--;
-	return true;
-}
+/* What a text says of a day and a time. */
+struct fields {
+	struct tm tm;
+	int64_t fraction_ns;
+	bool has_year, has_offset;
+	int offset;    /* seconds east of UTC */
+	int is_summer; /* by the name of the local zone; -1: not named */
+};
 
-static bool take_time(const char **at, struct tm *tm, int64_t *ret_fraction_ns)
+static bool take_date(const char **at, time_t now, struct fields *f)
 {
-	if (!take_char(at, " Tt") || !take_digits(at, 2, &tm->tm_hour) || !take_char(at, ":") ||
-	    !take_digits(at, 2, &tm->tm_min))
-		return false;
-	if (!take_char(at, ":"))
-		return true;
-	if (!take_digits(at, 2, &tm->tm_sec))
-		return false;
-	if (!take_char(at, ".,"))
-		return true;
-	if (!isdigit((unsigned char)**at))
-		return false;
-	for (int64_t scale = NS_PER_S / 10; isdigit((unsigned char)**at); scale /= 10, ++*at)
-		*ret_fraction_ns += (**at - '0') * scale;
-	return true;
-}
+	static const char *const formats[] = {"%Y-%m-%d",  "%Y/%m/%d", "%d %b %Y",
+					      "%b %d, %Y", "%b %d %Y", "%b %d"};
+	bool is_yesterday = take_word(at, "yesterday");
 
-/* Seconds east of UTC. */
-static bool parse_zone(const char *at, int *ret)
-{
-	int sign = *at == '-' ? -1 : 1, hours = 0, minutes = 0;
+	if (is_yesterday || take_word(at, "today") || (*at)[strspn(*at, "0123456789")] == ':') {
+		struct tm today;
 
-	if (strcmp(at, "Z") != 0 && strcmp(at, "z") != 0 && strcmp(at, "UTC") != 0) {
-		if (!take_char(&at, "+-") || !take_digits(&at, 2, &hours))
-			return false;
-		if ((take_char(&at, ":") || *at) && (!take_digits(&at, 2, &minutes) || *at))
-			return false;
+		f->has_year = localtime_r(&now, &today) != NULL;
+		f->tm = (struct tm){.tm_year = today.tm_year,
+				    .tm_mon = today.tm_mon,
+				    .tm_mday = today.tm_mday - is_yesterday};
+		return f->has_year && timegm(&f->tm) != -1;
 	}
-	*ret = sign * (hours * 3600 + minutes * 60);
+	const char *after_weekday = strptime(*at, "%a", &(struct tm){});
+	const char *start = after_weekday ? after_weekday + strspn(after_weekday, ", ") : *at;
+
+	for (size_t i = 0; i < LENGTH(formats); i++) {
+		struct tm tm = {};
+		const char *end = strptime(start, formats[i], &tm);
+
+		/* %Y would take the hour of "Jan 9 15:04" for the year. */
+		if (end && (!*end || strchr(" Tt,", *end))) {
+			f->tm = tm;
+			f->has_year = strchr(formats[i], 'Y') != NULL;
+			*at = end + strspn(end, ", ");
+			return true;
+		}
+	}
+	return false;
+}
+
+static bool take_time(const char **at, struct fields *f)
+{
+	(void)take_char(at, "Tt");
+	if (!take_number(at, 2, &f->tm.tm_hour) || !take_char(at, ":") || !take_digits(at, 2, &f->tm.tm_min))
+		return false;
+	bool has_seconds = take_char(at, ":");
+	if (has_seconds && !take_digits(at, 2, &f->tm.tm_sec))
+		return false;
+	if (has_seconds && take_char(at, ".,")) {
+		if (!isdigit((unsigned char)**at))
+			return false;
+		for (int64_t scale = NS_PER_S / 10; isdigit((unsigned char)**at); scale /= 10, ++*at)
+			f->fraction_ns += (**at - '0') * scale;
+	}
+	*at += strspn(*at, " ");
+	bool is_pm = take_word(at, "PM");
+	if (!is_pm && !take_word(at, "AM"))
+		return true;
+	int hour = f->tm.tm_hour;
+	f->tm.tm_hour = hour % 12 + 12 * is_pm;
+	return hour >= 1 && hour <= 12;
+}
+
+/* Abbreviations are ambiguous, so only those of UTC and of the local zone count. False for a bad offset. */
+static bool take_zone(const char **at, struct fields *f)
+{
+	int sign = **at == '-' ? -1 : 1, hours = 0, minutes = 0;
+
+	tzset();
+	f->has_offset = take_word(at, "Z") || take_word(at, "UTC") || take_word(at, "GMT");
+	if (f->has_offset)
+		return true;
+	if (!take_char(at, "+-")) {
+		f->is_summer = take_word(at, tzname[0]) ? 0 : take_word(at, tzname[1]) ? 1 : -1;
+		return true;
+	}
+	if (!take_digits(at, 2, &hours) ||
+	    ((take_char(at, ":") || isdigit((unsigned char)**at)) && !take_digits(at, 2, &minutes)))
+		return false;
+	*at += strspn(*at, " ");
+	f->has_offset = true;
+	f->offset = sign * (hours * 3600 + minutes * 60);
 	return hours <= 14 && minutes < 60;
+}
+
+static bool parse_absolute(const char *at, time_t now, struct fields *f)
+{
+	*f = (struct fields){.is_summer = -1};
+	if (!take_date(&at, now, f) || (*at && (!take_time(&at, f) || !take_zone(&at, f))))
+		return false;
+	if (!f->has_year) { /* date(1) prints it last */
+		if (!take_digits(&at, 4, &f->tm.tm_year))
+			return false;
+		f->tm.tm_year -= 1900;
+	}
+	return !*at;
 }
 
 static bool has_same_fields(const struct tm *a, const struct tm *b)
@@ -117,9 +195,10 @@ static bool has_same_fields(const struct tm *a, const struct tm *b)
 	       a->tm_hour == b->tm_hour && a->tm_min == b->tm_min && a->tm_sec == b->tm_sec;
 }
 
-/* Returns the number of times that the local clock showed @wanted: none in a gap of daylight saving time, two in an overlap. */
-static int find_local(const struct tm *wanted, time_t *ret)
+/* Returns the number of times that the local clock showed @f: none in a gap of daylight saving time, two in an overlap. */
+static int find_local(const struct fields *f, time_t *ret)
 {
+	const struct tm *wanted = &f->tm;
 	int count = 0;
 
 	for (int is_summer = 0; is_summer < 2; is_summer++) {
@@ -127,7 +206,7 @@ static int find_local(const struct tm *wanted, time_t *ret)
 
 		tm.tm_isdst = is_summer;
 		time_t found = mktime(&tm);
-		if (has_same_fields(&tm, wanted) && (!count || found != *ret)) {
+		if (f->is_summer != !is_summer && has_same_fields(&tm, wanted) && (!count || found != *ret)) {
 			*ret = found;
 			count++;
 		}
@@ -137,37 +216,32 @@ static int find_local(const struct tm *wanted, time_t *ret)
 
 int moment_parse(const char *text, int64_t now_ns, int64_t *ret, struct err *err)
 {
-	const char *at = text;
-	struct tm wanted = {0};
-	int64_t fraction_ns = 0;
-	int offset = 0;
+	struct fields f;
 
 	if (parse_relative(text, now_ns, ret))
 		return 0;
-	bool has_date = take_date(&at, &wanted);
-	if (has_date && !*at)
-		return err_set(
-			err, -EINVAL,
-			"%s can mean the start or the end of that day; write \"%s 00:00\" or \"%s 23:59:59\"",
-			text, text, text);
-	bool is_valid = has_date && take_time(&at, &wanted, &fraction_ns), has_zone = *at != '\0';
-	if (!is_valid || (has_zone && !parse_zone(at + (*at == ' '), &offset)))
+	if (!parse_absolute(text, (time_t)(now_ns / NS_PER_S), &f))
 		return err_set(
 			err, -EINVAL,
 			"\"%.80s\" is not a time; write \"10m ago\", \"2027-01-04 15:04:05\" or 2027-01-04T15:04:05Z",
 			text);
-	struct tm normalized = wanted;
-	time_t seconds = timegm(&normalized) - offset;
-	int count = !has_same_fields(&normalized, &wanted) ? 0 : has_zone ? 1 : find_local(&wanted, &seconds);
+	struct tm normalized = f.tm;
+	time_t seconds = timegm(&normalized) - f.offset;
+	int count = !has_same_fields(&normalized, &f.tm) ? 0 : f.has_offset ? 1 : find_local(&f, &seconds);
 	if (count == 2)
 		return err_set(err, -EINVAL,
 			       "the local clock showed %.80s twice; add the offset from UTC, like +01:00",
 			       text);
-	if (!count || seconds <= 0 || wanted.tm_year > YEAR_MAX - 1900)
+	if (!count || seconds <= 0 || f.tm.tm_year > YEAR_MAX - 1900)
 		return err_set(err, -EINVAL, "there is no such time as %.80s from 1970 to %d", text,
 			       YEAR_MAX);
-	*ret = seconds * NS_PER_S + fraction_ns;
+	*ret = seconds * NS_PER_S + f.fraction_ns;
 	return 0;
+}
+
+bool moment_is_relative(const char *text)
+{
+	return parse_relative(text, INT64_MAX, &(int64_t){0});
 }
 
 const char *moment_format(int64_t ns, bool is_exact, char out[MOMENT_TEXT_BYTES])

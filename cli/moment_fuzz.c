@@ -27,7 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	    when_parse(ref.when, INT64_C(1799075045000000000), &when, NULL) == 0)
 		CHECK(!!when.version + !!when.time_ns + !!*when.name + !!*when.tag + !!*when.snapshot <= 1);
 	/* A relative time would be printed. */
-	if (!strstr(text, "ago") && dataset_ref_parse_at(text, &ref, NULL) == 0 &&
+	if (dataset_ref_parse_at(text, &ref, NULL) == 0 && !moment_is_relative(ref.when) &&
 	    path_at_init(&at, &ref, NULL) == 0)
 		CHECK(!at.request.when == !*ref.when);
 	return 0;

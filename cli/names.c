@@ -45,14 +45,15 @@ static bool copy_label(const char *text, size_t len, char out[NAME_LABEL_MAX + 1
 	return name_label_valid(out);
 }
 
-/* The colons of a time follow a date, and are followed by two digits. */
+/* The colons of a time come after a date or a word, and stand between digits, with two behind them. */
 static size_t when_length(const char *when)
 {
-	bool is_time = strspn(when, "0123456789") == 4 && when[4] == '-' &&
-		       strpbrk(when, " Tt") == when + strlen("2027-01-04");
 	size_t len = strcspn(when, ":");
+	bool is_time = memchr(when, ' ', len) || (strspn(when, "0123456789") == 4 && when[4] == '-' &&
+						  strpbrk(when, "Tt") == when + strlen("2027-01-04"));
 
-	while (is_time && when[len] && strspn(when + len + 1, "0123456789") == 2)
+	while (is_time && when[len] && strchr("0123456789", when[len - 1]) &&
+	       strspn(when + len + 1, "0123456789") == 2)
 		len += 1 + strcspn(when + len + 1, ":");
 	return len;
 }

@@ -11,6 +11,11 @@
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
+static int parse_time(const char *text, int64_t now_ns, int64_t *ret, struct err *err)
+{
+	return moment_parse(text, now_ns - now_ns % NS_PER_MS, ret, err); /* as it is printed */
+}
+
 int when_parse(const char *text, int64_t now_ns, Larder__V1__When *ret, struct err *err)
 {
 	const char *tag = text_after(text, "tag="), *snapshot = text_after(text, "snapshot=");
@@ -24,28 +29,32 @@ int when_parse(const char *text, int64_t now_ns, Larder__V1__When *ret, struct e
 			       ? 0
 			       : err_set(err, -EINVAL, "\"%.80s\" is not a version number; they start at 1",
 					 text);
-	if (name == text && strpbrk(text, " :")) {
-		int r = moment_parse(text, now_ns, &ret->time_ns, err);
-
-		ret->time_ns -=
-			r || !strstr(text, "ago") ? 0 : ret->time_ns % NS_PER_MS; /* as it is printed */
-		return r;
-	}
+	if (name == text && strpbrk(text, " :"))
+		return parse_time(text, now_ns, &ret->time_ns, err);
 	if (!*name || name[strspn(name, NAME_CHARACTERS)])
 		return err_set(err, -EINVAL, "\"%.80s\" is not a version number, a tag, a snapshot or a time",
 			       text);
 	*(tag ? &ret->tag : snapshot ? &ret->snapshot : &ret->name) = message_text(name);
+	if (name == text && parse_time(text, now_ns, &ret->name_as_time_ns, NULL))
+		ret->name_as_time_ns = 0;
 	return 0;
+}
+
+int when_read_time(const char *text, int64_t *ret, struct err *err)
+{
+	char time[MOMENT_TEXT_BYTES];
+	int r = parse_time(text, clock_wall_ns(), ret, err);
+
+	if (!r && moment_is_relative(text))
+		term_line(stderr, "larder: %s is %s", text, moment_format_utc(*ret, time));
+	return r;
 }
 
 int when_read(const char *text, Larder__V1__When *ret, struct err *err)
 {
-	char time[MOMENT_TEXT_BYTES];
 	int r = when_parse(text, clock_wall_ns(), ret, err);
 
-	if (!r && ret->time_ns && strstr(text, "ago"))
-		term_line(stderr, "larder: %s is %s", text, moment_format_utc(ret->time_ns, time));
-	return r;
+	return !r && ret->time_ns ? when_read_time(text, &ret->time_ns, err) : r;
 }
 
 int path_at_init(struct path_at *p, struct dataset_ref *ref, struct err *err)

@@ -35,8 +35,9 @@ static int choose_snapshot(struct file_queue *q, char *name, struct state *s, st
 	return s->is_snapshot ? 0 : err_set(err, -EINVAL, "\"%.130s\" is not the name of a snapshot", name);
 }
 
-static int resolve_name(struct file_queue *q, char *name, struct state *s, struct err *err)
+static int resolve_name(struct file_queue *q, const Larder__V1__When *when, struct state *s, struct err *err)
 {
+	char *name = when->name;
 	struct node_dataset *d = q->request.dataset;
 	CLEANUP(snapshot_store_free) struct snapshot_store *store = NULL;
 	struct err why = {0};
@@ -55,7 +56,8 @@ static int resolve_name(struct file_queue *q, char *name, struct state *s, struc
 		return err_set(err, -EINVAL,
 			       "%.63s is both a tag and a snapshot; write @tag=%.63s or @snapshot=%.63s",
 			       name, name, name);
-	if (!store && !is_tag)
+	s->at_ns = store || is_tag ? 0 : when->name_as_time_ns;
+	if (!store && !is_tag && !s->at_ns)
 		return err_set(
 			err, -ENOENT,
 			"%s has no tag or snapshot %.130s; see larder versions and larder snapshot list, or write a time like "
@@ -70,7 +72,7 @@ int when_resolve(struct file_queue *q, const Larder__V1__When *when, struct stat
 	if (!when || when->time_ns)
 		return 0;
 	return *when->snapshot ? choose_snapshot(q, when->snapshot, ret, err)
-	       : *when->name   ? resolve_name(q, when->name, ret, err)
+	       : *when->name   ? resolve_name(q, when, ret, err)
 			       : when_resolve_version(q->request.dataset, when, &ret->version, err);
 }
 

@@ -137,21 +137,21 @@ static int undelete(const struct command *self, int argc, char **argv)
 	struct copy_operand from = {0}, to = {0};
 	struct common_options o;
 	struct err err = {0};
-	Larder__V1__When when;
+	int64_t at_ns;
 	int status = common_options_read(self, argc, argv, 1, 1, &o);
 
 	if (status >= 0)
 		return status;
 	if (!o.at)
 		return refuse("undelete needs a time at which the files existed, like --at \"10m ago\"");
-	int r = moment_parse(o.at, clock_wall_ns(), &(int64_t){0}, &err);
-	if (r || (r = when_read(o.at, &when, &err)) != 0)
+	int r = when_read_time(o.at, &at_ns, &err);
+	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
 	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 ||
 	    (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
 		return status;
 	Larder__V1__CopySpec copy = copy_spec(&o, from.path, o.to ? &to : NULL);
-	copy.at_ns = when.time_ns;
+	copy.at_ns = at_ns;
 	return run(&o, &from.ref, &copy, NULL);
 }
 

@@ -6,6 +6,7 @@
 
 #include "cli/commands.h"
 #include "cli/output/terminal.h"
+#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "cli/when.h"
 #include "common/base/nearest.h"
@@ -132,6 +133,15 @@ const char *words_verb_name(enum verb verb)
 	return commands[verb].name;
 }
 
+static const char *time_in_utc(const char *text, char out[MOMENT_TEXT_BYTES])
+{
+	int64_t ns;
+
+	return moment_is_relative(text) || moment_parse(text, clock_wall_ns(), &ns, NULL)
+		       ? text
+		       : moment_format_utc(ns, out);
+}
+
 int words_for_larder(const struct words *w, char **ret, size_t *count)
 {
 	static const int shared[] = {
@@ -148,7 +158,7 @@ int words_for_larder(const struct words *w, char **ret, size_t *count)
 			continue;
 		char time[MOMENT_TEXT_BYTES];
 		if (id == WORD_AT)
-			value = words_time_for_pod(value, time);
+			value = time_in_utc(value, time);
 		ret[*count] =
 			mem_printf("%s%s%s", options[id].dashed, options[id].spec.value ? "=" : "", value);
 		if (!ret[*count])
@@ -167,9 +177,8 @@ const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES])
 {
 	Larder__V1__When when;
 
-	if (strstr(text, "ago") || when_parse(text, 0, &when, NULL) || !when.time_ns)
-		return text;
-	return moment_format_utc(when.time_ns, out);
+	return when_parse(text, clock_wall_ns(), &when, NULL) || !when.time_ns ? text
+									       : time_in_utc(text, out);
 }
 
 static int take_dataset(struct words *w, const char *word, struct err *err)

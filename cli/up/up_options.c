@@ -379,12 +379,10 @@ int up_write_parse(const char *value, const char **ret, struct err *err)
 
 static int take_time(const char *text, int64_t *ret, struct err *err)
 {
-	Larder__V1__When when;
-	int r = moment_parse(text, clock_wall_ns(), ret, err);
+	int r = when_read_time(text, ret, err);
 
-	if (r || (r = when_read(text, &when, err)) != 0)
+	if (r)
 		return r;
-	*ret = when.time_ns;
 	return *ret > clock_wall_ns() ? err_set(err, -EINVAL, "%.80s is in the future", text) : 0;
 }
 
