@@ -77,9 +77,6 @@ $(LIBEXEC)/larder-mounter $(LIBEXEC)/larder-keeper $(LAUNCHER): $(B)/csi-driver.
 	$(Q)$(CC) $(CFLAGS) $(BASE_CFLAGS) $(filter-out -pie,$(BASE_LDFLAGS)) $(if $(SANITIZE),,-static-pie) -o $@ $(filter %.o,$^) $(filter %.a,$^)
 	$(open_to_all)
 
-# The console's files are embedded by the assembler, so the compiler does not track them.
-$(B)/cli/console/server.o: $(wildcard cli/console/web/*)
-
 # Tests: FOO_test.c links the archive of its part, then common.
 TEST_SRCS := $(wildcard common/*/*/*_test.c cache-node/*/*/*_test.c \
 	common/*_test.c common/*/*_test.c cache-node/*_test.c cache-node/*/*_test.c \

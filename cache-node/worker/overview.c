@@ -174,6 +174,8 @@ void overview_add_masters_error(struct overview *o, const char *node, const char
 {
 	add_problem(o, (struct origin){"", node}, 0, message,
 		    "Cached reads go on, but nothing syncs. Run larder master status, and check port 7070.");
+	if (!member_of(o->json, "lacks_masters"))
+		(void)put(o, o->json, "lacks_masters", cJSON_CreateTrue());
 }
 
 /* ---- datasets ---- */
@@ -220,6 +222,7 @@ static void add_write(struct overview *o, cJSON *dataset, const Larder__V1__Writ
 			    w->pending_bytes, w->pending_changes, to_ms(w->oldest_pending_ns), w->conflicts,
 			    w->staged_bytes));
 	(void)put(o, dataset, "mode", json_make("$s", w->mode));
+	add_to(o, member_of(dataset, "uploads"), "files", w->files);
 	if (strcmp(w->mode, "Cache") == 0)
 		(void)put(
 			o, dataset, "evictions",
@@ -298,6 +301,8 @@ void overview_add_spec(struct overview *o, const char *name, const struct datase
 		(void)dataset_source_text(&spec->sources[i], text, sizeof text);
 		(void)put(o, sources, NULL, json_make("$s", text));
 	}
+	if (dataset && spec->cache.quota_bytes)
+		add_to(o, dataset, "quota_bytes", spec->cache.quota_bytes);
 	if (dataset && !member_of(dataset, "mode"))
 		(void)put(o, dataset, "mode", json_make("$s", modes[spec->sync.mode]));
 }
@@ -467,6 +472,10 @@ static void add_job(struct overview *o, const char *node, const Larder__V1__Job 
 			to_ms(job->started_ns), p->bytes_total, p->bytes_done, p->objects_total,
 			p->objects_done, p->objects_failed));
 	(void)put(o, item, "path", job_path(job->spec));
+	if (job->spec->snapshot && !job->spec->copy)
+		(void)put(o, item, "action",
+			  json_make("$s", enum_name(&larder__v1__snapshot_spec__action__descriptor,
+						    job->spec->snapshot->action)));
 	(void)snprintf(failure, sizeof failure, "job %s: %s", job->spec->id,
 		       p->message[0] ? p->message : "some files failed");
 	if (!has_requester(job->spec) &&
@@ -531,6 +540,7 @@ void overview_add_report(void *overview, const char *name, const Larder__V1__Pee
 	o->epoch += (uint32_t)s->node->started_ns;
 	(void)put(o, node, "version", json_make("$s", s->node->version));
 	add_to(o, node, "started_ms", to_ms(s->node->started_ns));
+	add_to(o, node, "staged_bytes", s->node->staged_bytes);
 	for (size_t i = 0; i < s->n_tiers; i++)
 		add_tier(o, node, s->tiers[i]);
 	if (s->node->masters[0])

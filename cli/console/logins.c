@@ -152,7 +152,9 @@ int logins_admit(struct logins *l, const struct sockaddr *client, const char *au
 	}
 	if (l->file.count && *authorization)
 		throttle_add_failure(&l->failures, client, authorization, now_ns);
-	return err_set(err, -EACCES, "log in with an access key id and its secret%s",
+	return err_set(err, -EACCES, "%s%s",
+		       *authorization ? "the access key id or its secret is wrong"
+				      : "log in with an access key id and its secret",
 		       l->file.mistake.code ? "; the console's key file has a mistake, which its log names"
 					    : "");
 }

@@ -33,13 +33,15 @@
 #define TOTALS_SECONDS  10
 #define PEM_MAX         ((size_t)1 << 20)
 
-#define EMBED(name, file)                                                          \
-	__asm__(".pushsection .rodata\n" #name ": .incbin \"cli/console/web/" file \
-		"\"\n.byte 0\n.popsection");                                       \
-	extern const char(name)[] __attribute__((visibility("hidden")))
-EMBED(console_html, "index.html");
-EMBED(console_css, "console.css");
-EMBED(console_js, "console.js");
+static const unsigned char console_html[] = {
+#embed "web/index.html"
+	, 0};
+static const unsigned char console_css[] = {
+#embed "web/console.css"
+	, 0};
+static const unsigned char console_js[] = {
+#embed "web/console.js"
+	, 0};
 
 struct snapshot_list {
 	char dataset[2 * NAME_LABEL_MAX + 2];
@@ -244,11 +246,11 @@ static enum MHD_Result route(struct server *s, struct MHD_Connection *c, const c
 			     const struct login *login)
 {
 	if (strcmp(url, "/") == 0)
-		return respond(c, MHD_HTTP_OK, "text/html; charset=utf-8", console_html);
+		return respond(c, MHD_HTTP_OK, "text/html; charset=utf-8", (const char *)console_html);
 	if (strcmp(url, "/console.css") == 0)
-		return respond(c, MHD_HTTP_OK, "text/css; charset=utf-8", console_css);
+		return respond(c, MHD_HTTP_OK, "text/css; charset=utf-8", (const char *)console_css);
 	if (strcmp(url, "/console.js") == 0)
-		return respond(c, MHD_HTTP_OK, "text/javascript; charset=utf-8", console_js);
+		return respond(c, MHD_HTTP_OK, "text/javascript; charset=utf-8", (const char *)console_js);
 	if (strcmp(url, "/api/overview") == 0)
 		return send_overview(s, c, login);
 	if (strcmp(url, "/api/files") == 0)

@@ -122,7 +122,7 @@ static void print_workload(const cJSON *use, int width)
 
 static void print_node(const cJSON *n, int width)
 {
-	uint64_t used = 0, capacity = 0;
+	uint64_t used = json_number(n, "staged_bytes"), capacity = 0;
 
 	json_for_each (tier, json_at(n, "tiers")) {
 		used += json_number(tier, "used_bytes");

@@ -204,6 +204,12 @@ void view_filter(cJSON *overview, const struct access_key *key)
 		keep_allowed(overview, "gateway", "dataset", key);
 		keep_own_workloads(overview, key);
 		keep_allowed(overview, "problems", "dataset", key);
+		if (json_at(overview, "lacks_masters")) /* without the names and addresses of the original */
+			(void)!json_put(
+				cJSON_GetObjectItem(overview, "problems"), NULL,
+				json_make("{'dataset':'','node':'','time_ms':0,'message':$s,'remedy':$s}",
+					  "Larder's masters cannot be reached, so syncs and writes wait",
+					  "Cached reads go on. Tell your administrator."));
 		cJSON_DeleteItemFromObject(overview, "nodes");
 		cJSON_DeleteItemFromObject(overview, "masters");
 	}

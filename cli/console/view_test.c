@@ -76,11 +76,26 @@ static void gateway_latency_is_of_the_last_interval_and_a_tenant_sees_only_its_r
 	cJSON_Delete(now);
 }
 
+static void a_tenant_learns_that_the_masters_are_down_but_not_where_they_are(void **state)
+{
+	CLEANUP(cJSON_Delete)
+	cJSON *now =
+		json_make("{'lacks_masters':true,'problems':[{'dataset':'','message':'10.0.0.1 is down'}]}");
+	char tenant[] = "a";
+
+	view_filter(now, &(struct access_key){.namespace_ = tenant});
+	view_restrict(now, &(struct access_key){.namespace_ = tenant});
+	assert_int_equal(cJSON_GetArraySize(json_at(now, "problems")), 1);
+	assert_true(json_is(json_at(now, "problems")->child, "remedy",
+			    "Cached reads go on. Tell your administrator."));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_load_costs_savings_but_is_no_miss),
 		cmocka_unit_test(gateway_latency_is_of_the_last_interval_and_a_tenant_sees_only_its_rows),
+		cmocka_unit_test(a_tenant_learns_that_the_masters_are_down_but_not_where_they_are),
 		cmocka_unit_test(read_ahead_makes_nothing_negative),
 		cmocka_unit_test(a_changed_set_of_nodes_gives_no_rate_and_one_miss_no_100_percent),
 	};

@@ -14,6 +14,7 @@ import pytest
 
 import peer_cluster
 import snapshots
+import writable
 from harness import Origin, build_dir, file_dataset, s3_dataset, wait_for
 from observe import anonymous_mib, chromium, console_url, read_uncached, request
 
@@ -129,6 +130,25 @@ def test_pending_uploads(origin, instance, browser):
     browser.screenshot("uploads")
 
 
+def test_a_cache_volume_shows_its_bytes_and_follows_deletions(instance, browser):
+    instance.start(writable.SCRATCH + "  write: {mode: Cache}\n  cache: {quota: 64Mi}\n", UI)
+    long_name = "z" * 250
+    for name, size in ("a", 1 << 20), ("gone", 1), (long_name, 2 << 20):
+        (instance.mount / name).write_bytes(bytes(size))
+    (instance.mount / "a").read_bytes()
+    browser.call("url", url=console_url(instance.output()))
+    browser.shows(".tile", "Cache used", "3.0 MiB")
+    browser.click("default/data")
+    browser.shows(".tile", "Cached", "3.0 MiB", "quota 64.0 MiB")
+    browser.shows(".tile", "Hit ratio", "25%")
+    browser.shows("#files tr", "gone")
+    assert "Not in the store" not in browser.texts("#files")[0]
+    assert browser.run("const e = document.querySelector('#files .scroll'); return e.scrollWidth <= e.clientWidth")
+    (instance.mount / "gone").unlink()
+    browser.click("Size")
+    wait_for("the largest first", lambda: browser.texts("#files td:first-child"), 60, lambda names: names == [long_name, "a"])
+
+
 def test_an_on_demand_dataset_is_paged(origin, instance, browser):
     for n in range(105):
         origin.put(f"logs/{n:03}", bytes(200_000))
@@ -236,6 +256,7 @@ def test_a_listing_follows_its_dataset_and_old_figures_never_look_live(origin, i
     browser.shows("#files tr", "000", "100%")
     browser.click("Next")
     browser.shows("#files tr", "104")
+    browser.call("refresh")
     browser.click("Previous")
     browser.shows("#files tr", "000")
     browser.run("scrollTo(0, document.body.scrollHeight)")

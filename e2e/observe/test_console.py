@@ -241,6 +241,7 @@ def test_a_tenant_sees_only_their_datasets_until_the_key_is_revoked(folder, orig
         return request(console_url(instance.output()) + path, login=login, tls=tls)
     for login in None, "admin:", "admin:tenant-secret", "admin:admin-secret2", "x" * 2000:
         assert ask("api/overview", login)[0] == ask("", login)[0] == 401
+    assert b"is wrong" in ask("", "admin:")[1] and b"log in" in ask("", None)[1]
     everything, own = ask("api/overview", "admin:admin-secret")[1], ask("api/overview")[1]
     assert all("payroll" in str(everything[part]) for part in ("datasets", "jobs", "problems"))
     assert "payroll" not in str(own) and "nodes" not in own and "masters" not in own

@@ -6,6 +6,7 @@ const HISTORY_MS = 300_000;
 const WORKLOADS_SHOWN = 20;
 const SERIES = {local: "Local cache", peer: "Peers", store: "Store"};
 const SIZES = {half: "½×", current: "now", double: "2×", quadruple: "4×"};
+const JOB_ACTIONS = {DELETE: "Delete snapshot", VERIFY: "Verify snapshot"};
 const TONES = {
   good: ["READY", "LEADER", "FOLLOWER", "COMPLETE"],
   warn: ["PENDING", "SYNCING", "RUNNING", "DRAINING", "READ_ONLY", "PARTLY"],
@@ -17,7 +18,12 @@ let receivedAt = Date.now();
 let failure = ""; // of the last request for the overview
 let listing = {}; // {request: an AbortController while it loads, changes: changesOf() its dataset when it was asked for}
 let samples = []; // {time, rates: Map of dataset name, or "" for all}
-const previousPage = new Map(); // location.hash to that of the page before it
+
+// location.hash to that of the page before it. The tab's storage keeps it through a reload.
+const previousPage = {
+  get: (hash) => sessionStorage.getItem(`previous ${hash}`),
+  set: (hash, previous) => sessionStorage.setItem(`previous ${hash}`, previous),
+};
 
 // ---- elements and formats ----
 
@@ -74,7 +80,9 @@ const share = (part, whole) => (whole ? Math.min(Math.floor(100 * part / whole),
 const sum = (items, value) => items.reduce((total, item) => total + value(item), 0);
 const word = (name) => name[0] + name.slice(1).toLowerCase().replaceAll("_", " ");
 const about = (item) => (item.estimated_bytes ? "≈ " : "");
-const hitRatio = (item) => (item.hit_percent === undefined ? "–" : `${about(item)}${item.hit_percent}%`);
+// A program stores a file in a Cache volume after each miss.
+const volumeHits = (e) => (e.stored ? `${Math.round(100 * e.opens / (e.opens + e.stored))}%` : undefined);
+const hitRatio = (item) => (item.evictions ? volumeHits(item.evictions) : item.hit_percent >= 0 ? `${about(item)}${item.hit_percent}%` : null) ?? "–";
 const byName = (items) => [...items].sort((a, b) => a.name.localeCompare(b.name, "en", {numeric: true}));
 
 const badge = (state) => el(`span.badge.${Object.keys(TONES).find((t) => TONES[t].includes(state)) ?? "plain"}`, word(state));
@@ -84,11 +92,11 @@ const card = (title, aside, ...body) => el("section", el("div.heading", el("h2",
 const empty = (text) => el("p.empty", text);
 
 // columns: {title: item => cell}. A title that starts with # is a column of numbers.
-function table(items, columns) {
+function table(items, columns, heading = (title) => title) {
   const row = (tag, cell) => el("tr", Object.keys(columns).map((title) =>
     el(title[0] === "#" ? `${tag}.number` : tag, {"data-label": title.replace("#", "")}, cell(title))));
   return el("div.scroll", el("table",
-    el("thead", row("th", (title) => title.replace("#", ""))),
+    el("thead", row("th", (title) => heading(title.replace("#", "")))),
     el("tbody", items.map((item) => row("td", (title) => columns[title](item))))));
 }
 
@@ -119,16 +127,18 @@ function throughputCard(item) {
   const span = Math.max(overview.time_ms - (points[0]?.time ?? Infinity), 30_000);
   const top = 2 ** Math.ceil(Math.log2(Math.max(2 ** 20, ...points.flatMap((p) => [p.local, p.peer, p.store]))));
   const x = (p) => 100 - 100 * (overview.time_ms - p.time) / span;
-  const curve = (name) => {
-    const path = points.map((p) => `${x(p)},${100 - 100 * p[name] / top}`).join(" ");
-    return [el(`polygon.${name}`, {points: `${x(points[0])},100 ${path} ${x(points.at(-1))},100`}),
-      el(`polyline.${name}`, {points: path})];
-  };
+  // Nothing is known of a time without samples, so the curves break there.
+  const runs = [];
+  points.forEach((p, i) => (i > 0 && p.time - points[i - 1].time <= STALE_MS ? runs.at(-1).push(p) : runs.push([p])));
+  const curve = (name) => runs.filter((run) => run.length > 1).map((run) => {
+    const path = run.map((p) => `${x(p)},${100 - 100 * p[name] / top}`).join(" ");
+    return [el(`polygon.${name}`, {points: `${x(run[0])},100 ${path} ${x(run.at(-1))},100`}), el(`polyline.${name}`, {points: path})];
+  });
   return card("Throughput", legend, el("div.chart",
     el("div.axis.y", [top, top / 2, 0].map((value) => el("small", rate(value)))),
     el("svg", {viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": "Throughput over time"},
       [0, 25, 50, 75, 100].map((y) => el("line", {x1: 0, x2: 100, y1: y, y2: y})),
-      points.length > 1 && Object.keys(SERIES).map(curve)),
+      Object.keys(SERIES).map(curve)),
     el("div.axis.x", [`${duration(span)} ago`, "now"].map((label) => el("small", label)))));
 }
 
@@ -149,12 +159,12 @@ function problemsCard(problems, aside) {
 
 function jobsCard(jobs) {
   return jobs.length > 0 && card("Jobs", null, table([...jobs].sort((a, b) => b.time_ms - a.time_ms), {
-    Job: (j) => `${word(j.kind)} ${j.id}`,
+    Job: (j) => `${JOB_ACTIONS[j.action] ?? word(j.kind)} ${j.id}`,
     Dataset: (j) => [datasetLink(j.dataset), j.path?.length > 1 && el("small", el("bdi", j.path))],
     Node: (j) => j.node,
     State: (j) => badge(j.state),
     Progress: (j) => j.bytes > 0 && meter(share(j.bytes_done, j.bytes), `${size(j.bytes_done)} of ${size(j.bytes)}`),
-    "#Done": (j) => [count(j.files_done, "file"), j.files_failed > 0 && el("span.bad", `, ${j.files_failed} failed`)],
+    "#Done": (j) => [j.action !== "DELETE" && count(j.files_done, "file"), j.files_failed > 0 && el("span.bad", `, ${j.files_failed} failed`)],
     "#Age": (j) => age(j.time_ms),
   }));
 }
@@ -165,7 +175,7 @@ function evictionsCard(datasets) {
   const caches = datasets.filter((d) => d.evictions);
   return caches.length > 0 && card("Cache volumes", null, table(caches, {
     Dataset: (d) => datasetLink(d.name),
-    "#Hit ratio": ({evictions: e}) => (e.stored ? `${Math.round(100 * e.opens / (e.opens + e.stored))}%` : ""),
+    "#Hit ratio": ({evictions: e}) => volumeHits(e) ?? "",
     "#Evicted": ({evictions: e}) => `${count(e.files, "file")} · ${size(e.bytes)}`,
     "#Unused when evicted": ({evictions: e}) => (e.files ? `${Math.round(e.age_ms / 1000)} s` : ""),
     "#Expired": (d) => d.evictions.expired,
@@ -252,7 +262,9 @@ function trafficTiles(item, last) {
     last);
 }
 
-const cached = (d) => size(lacksStore(d) ? d.uploads?.staged_bytes : d.space_bytes);
+const cachedBytes = (d) => (lacksStore(d) ? d.uploads?.staged_bytes : d.space_bytes);
+const cached = (d) => size(cachedBytes(d));
+const quota = (d) => (d.quota_bytes ? ` · quota ${size(d.quota_bytes)}` : "");
 const contents = (d) => (lacksStore(d) ? `${d.mode} files` : d.files === undefined ? "Listed on demand"
   : `${count(d.files, "file")} · ${size(d.bytes)} · v${d.version}`);
 
@@ -263,8 +275,9 @@ function overviewPage() {
   const tiers = nodes?.flatMap((n) => n.tiers);
   return [
     trafficTiles(total, nodes
-      ? tile("Cache used", size(sum(tiers, (t) => t.used_bytes)), `of ${size(sum(tiers, (t) => t.bytes))} on ${count(nodes.length, "node")}`)
-      : tile("Cache used", size(total.space_bytes), `by ${count(datasets.length, "dataset")}`)),
+      ? tile("Cache used", size(sum(tiers, (t) => t.used_bytes) + sum(nodes, (n) => n.staged_bytes ?? 0)),
+        `of ${size(sum(tiers, (t) => t.bytes))} on ${count(nodes.length, "node")}`)
+      : tile("Cache used", size(sum(datasets, (d) => cachedBytes(d) ?? 0)), `by ${count(datasets.length, "dataset")}`)),
     problemsCard(problems.slice(0, 2), problems.length > 2 && link({page: "activity"}, `Show all ${problems.length}`)),
     throughputCard(total),
     card("Datasets", null, datasets.length === 0 ? empty("There are no datasets that you may read.") : table(byName(datasets), {
@@ -289,7 +302,7 @@ function datasetPage(name) {
   if (!d) return empty("This dataset does not exist, or you may not read it.");
   return [
     el("h1.row", name, badge(d.phase)),
-    trafficTiles(d, tile("Cached", d.cached_percent === undefined ? cached(d) : `${d.cached_percent}%`, contents(d))),
+    trafficTiles(d, tile("Cached", d.cached_percent === undefined ? cached(d) : `${d.cached_percent}%`, contents(d) + quota(d))),
     problemsCard(overview.problems.filter((p) => p.dataset === name)),
     el("div.split", throughputCard(d), sizingCard(d)),
     workloadsCard(name),
@@ -374,25 +387,34 @@ function action(label, run) {
 // A listing may cost requests to the store, so it is repeated only when one of these figures has changed.
 function changesOf(name) {
   const d = overview?.datasets.find((item) => item.name === name);
-  return d && JSON.stringify([d.version, d.space_bytes, d.written_bytes, d.uploads?.changes, d.uploads?.bytes]);
+  return d && JSON.stringify([d.version, d.space_bytes, d.written_bytes, d.uploads?.changes, d.uploads?.bytes, d.uploads?.files,
+    d.uploads?.staged_bytes]);
 }
 
 const lowerBound = (e) => (e.total.complete ? "" : "≥ ");
 
+// The server sends a directory in pages by name, so the other orders apply within one page. Each has the largest first.
+const FILE_ORDERS = new Map([["Size", (e) => (e.total ?? e).bytes ?? 0], ["Modified", (e) => e.time_ms ?? 0]]);
+
 function fileTable(dataset, parts, entries) {
+  const {sort, ...where} = route();
+  const key = FILE_ORDERS.get(sort);
+  const heading = (title) => (title === "Name" ? link(where, title)
+    : FILE_ORDERS.has(title) ? link({...where, sort: title}, title, title === sort && " ↓") : title);
+  const hasStore = !overview?.datasets.some((d) => d.name === dataset && lacksStore(d));
   const name = (e) => (e.type === "directory"
     ? link({dataset, path: [...parts, e.hex].join(".")}, el("bdi", e.name), "/")
     : [el("bdi", e.name), e.type === "symlink" && el("span.muted", " (link)")]);
-  return entries.length === 0 ? empty("This directory is empty.") : table(entries, {
+  return entries.length === 0 ? empty("This directory is empty.") : table(key ? entries.toSorted((a, b) => key(b) - key(a)) : entries, {
     Name: name,
     "#Size": (e) => (e.total ? [lowerBound(e) + size(e.total.bytes), el("small", count(e.total.files, "file"))] : e.type === "file" && size(e.bytes)),
     Modified: (e) => e.time_ms > 0 && date(e.time_ms),
-    Cached: (e) => (e.staged ? el("span.badge.warn", "Not in the store") : e.type === "file" ? meter(share(e.cached_bytes, e.bytes))
+    Cached: (e) => (!hasStore ? "" : e.staged ? el("span.badge.warn", "Not in the store") : e.type === "file" ? meter(share(e.cached_bytes, e.bytes))
       : e.total && [meter(e.total.complete ? share(e.total.cached_bytes, e.total.bytes) : 0, lowerBound(e) + size(e.total.cached_bytes)),
         e.total.staged_bytes > 0 && el("small", `${size(e.total.staged_bytes)} not in the store`), e.total.error && el("small", e.total.error)]),
     "On nodes": (e) => [byName(e.nodes).map((n) => el("span.badge", `${n.name} · ${share(n.bytes, e.bytes)}%`)),
       e.node_count > e.nodes.length && el("span.badge", `+${e.node_count - e.nodes.length}`)],
-  });
+  }, heading);
 }
 
 // Listing them costs requests to the store. So it happens only on request, and a reload of the page gets the server's last list.
@@ -450,7 +472,7 @@ async function showFiles(isRepeat) {
   const again = action("Refresh", () => showFiles(true));
   files.style.minHeight = after && `min(${files.offsetHeight}px, 100vh)`; // keeps the pager in place
   if (!isRepeat) show(empty("Loading…"));
-  Object.assign(mine, {request: new AbortController(), follows: !totals && dataset, changes: changesOf(dataset)});
+  Object.assign(mine, {request: new AbortController(), dataset, follows: !totals, changes: changesOf(dataset)});
   try {
     const query = `dataset=${encodeURIComponent(dataset)}&path=${parts.map(hexToQuery).join("/")}&after=${hexToQuery(after)}`
       + (totals && "&totals=1");
@@ -460,7 +482,7 @@ async function showFiles(isRepeat) {
     const lacksTotals = !totals && entries.some((e) => e.type === "directory" && !e.total?.complete);
     show(fileTable(dataset, parts, entries), el("span.muted", `As of ${new Date().toLocaleTimeString()}`), again,
       lacksTotals && link({dataset, path, after, totals: 1}, "Add up directories"), after && link(page(), "First"),
-      previousPage.has(here) && el("a", {href: previousPage.get(here), rel: "prev"}, "Previous"),
+      previousPage.get(here) && el("a", {href: previousPage.get(here), rel: "prev"}, "Previous"),
       next && el("a", {href: next, rel: "next"}, "Next"));
   } catch (error) {
     show(empty(error.message), again, after && link(page(), "First"));
@@ -489,7 +511,9 @@ async function refresh() {
   samples = samples.filter(({time}) => time > overview.time_ms - HISTORY_MS && time < overview.time_ms);
   samples.push({time: overview.time_ms, rates: new Map([overview.total, ...overview.datasets].map((d) => [d.name ?? "", d.rates]))});
   render();
-  if (listing.follows && !listing.request && listing.changes !== changesOf(listing.follows)) showFiles(true);
+  // Totals are not added up again at each change, but they go with their dataset.
+  const changes = changesOf(listing.dataset);
+  if (!listing.request && listing.changes !== changes && (listing.follows || !changes)) showFiles(true);
 }
 
 function poll() {
