@@ -29,7 +29,9 @@ int node_connect(const char *instance, char ret_name[NAME_LABEL_MAX + 1], struct
 			       ret_name);
 	instance_path(ret_name, "node/node.sock", socket);
 	if (access(socket, R_OK | W_OK) < 0 && errno == EACCES) {
-		instance_path(ret_name, INSTANCE_GROUP_SOCKET, socket);
+		instance_path(ret_name, INSTANCE_USER_SOCKET, socket);
+		if (access(socket, R_OK | W_OK) < 0)
+			instance_path(ret_name, INSTANCE_GROUP_SOCKET, socket);
 		if (access(socket, R_OK | W_OK) < 0)
 			return err_set(
 				err, -EACCES,

@@ -36,6 +36,7 @@ struct node_config {
 	const char *addresses[NODE_ADDRESSES_MAX + 1]; /* gRPC; NULL-ended */
 	size_t address_count;
 	const char *limited_addresses[2];           /* gRPC that only inspects and loads; NULL-ended */
+	const char *user_addresses[2];              /* gRPC for all that concerns the Datasets; NULL-ended */
 	const char *masters[MASTERS_KNOWN_MAX + 1]; /* gRPC; NULL-ended */
 	const char *identity;                       /* directory of its certificate */
 	const char *desks[MASTERS_KNOWN_MAX + 1];   /* where it gets one; NULL-ended */

@@ -46,8 +46,8 @@ struct service {
 	struct service_config config;
 	struct rpc_server *server;
 	struct rpc_tasks tasks;
-	struct service *
-		limited; /* owned, or NULL; it has its own tasks, so that its callers cannot keep others out */
+	struct service
+		*next; /* owned, or NULL; it has its own tasks, so that its callers cannot keep others out */
 	struct rpc_method methods[];
 };
 
@@ -909,63 +909,104 @@ static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessa
 	(is_load ? run : deny)(ctx, call, request);
 }
 
-/* A method that is not named here is denied. */
-static void limit_method(struct rpc_method *m)
+static void deny_to_user(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
 {
-	static const char *const allowed[] = {"Incarnation", "Status", "List",     "Stat",   "Versions",
-					      "Diff",        "Jobs",   "Overview", "Browse", "Profile"};
+	struct err err = {};
 
-	for (size_t i = 0; i < LENGTH(allowed); i++)
-		if (strcmp(strrchr(m->path, '/') + 1, allowed[i]) == 0)
-			return;
-	m->handle = m->handle == run ? run_only_load : deny;
+	rpc_finish(
+		call,
+		err_set(&err, -EACCES, "this concerns more than the instance's Datasets; run it with sudo"),
+		&err);
 }
 
-static int start(const struct service_config *config, bool limited, struct service **ret, struct err *err)
+static void run_for_user(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	const struct node_config *node = config->parts.node;
+	const Larder__V1__JobSpec *q = (const void *)request;
+	bool is_allowed = q->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB && !q->id[0] && !q->owner[0] &&
+			  !q->preload && !q->remove_directory[0] && !(q->copy && q->copy->fill);
+
+	(is_allowed ? run : deny_to_user)(ctx, call, request);
+}
+
+static bool is_among(const struct rpc_method *m, const char *const *names, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		if (strcmp(strrchr(m->path, '/') + 1, names[i]) == 0)
+			return true;
+	return false;
+}
+
+enum callers { CALLERS_ROOT, CALLERS_USER, CALLERS_GROUP };
+
+/* A method that is not named here is denied. None of these takes a local path or a source. */
+static void limit_method(struct rpc_method *m, enum callers callers)
+{
+	static const char *const for_all[] = {"Incarnation", "Status", "List",     "Stat",   "Versions",
+					      "Diff",        "Jobs",   "Overview", "Browse", "Profile"};
+	static const char *const for_user[] = {"Cat",     "Tags",   "FileVersions", "ListAt",   "StatAt",
+					       "CatAt",   "DiffAt", "CancelJob",    "Tasks",    "Doctor",
+					       "Pending", "Flush",  "Lost",         "Leftovers"};
+
+	if (callers == CALLERS_ROOT || is_among(m, for_all, LENGTH(for_all)))
+		return;
+	if (callers == CALLERS_GROUP)
+		m->handle = m->handle == run ? run_only_load : deny;
+	else if (!is_among(m, for_user, LENGTH(for_user)))
+		m->handle = m->handle == run ? run_for_user : deny_to_user;
+}
+
+/* Puts a new service in front of the list *@first. */
+static int start(const struct service_config *config, enum callers callers, const char *const *addresses,
+		 struct service **first, struct err *err)
+{
 	struct service *s = mem_calloc(1, sizeof *s + sizeof methods);
 
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
 	s->config = *config;
 	memcpy(s->methods, methods, sizeof methods);
-	for (size_t i = 0; limited && i < LENGTH(methods); i++)
-		limit_method(&s->methods[i]);
+	for (size_t i = 0; i < LENGTH(methods); i++)
+		limit_method(&s->methods[i], callers);
 	rpc_tasks_init(&s->tasks, s, TASKS_MAX);
 	struct rpc_server_config c = {.methods = s->methods,
 				      .method_count = LENGTH(methods),
 				      .ctx = s,
-				      .addresses = limited ? node->limited_addresses : node->addresses,
-				      .socket_mode = limited ? 0666 : 0600};
+				      .addresses = addresses,
+				      .socket_mode = callers == CALLERS_ROOT ? 0600 : 0666};
 	int r = rpc_server_new(&c, &s->server, err);
 	if (r) {
 		(void)mem_free(s);
 		return r;
 	}
-	*ret = s;
+	s->next = *first;
+	*first = s;
 	return 0;
 }
 
 int service_new(const struct service_config *config, struct service **ret, struct err *err)
 {
-	struct service *limited = NULL;
-	int r = config->parts.node->limited_addresses[0] ? start(config, true, &limited, err) : 0;
+	const struct node_config *node = config->parts.node;
+	struct service *first = NULL;
+	int r = node->limited_addresses[0]
+			? start(config, CALLERS_GROUP, node->limited_addresses, &first, err)
+			: 0;
 
+	if (!r && node->user_addresses[0])
+		r = start(config, CALLERS_USER, node->user_addresses, &first, err);
 	if (!r)
-		r = start(config, false, ret, err);
+		r = start(config, CALLERS_ROOT, node->addresses, &first, err);
 	if (r)
-		(void)service_free(limited, 0);
+		(void)service_free(first, 0);
 	else
-		(*ret)->limited = limited;
+		*ret = first;
 	return r;
 }
 
-struct service *service_free(struct service *s, int64_t grace_ns) /* NOLINT(misc-no-recursion): once */
+struct service *service_free(struct service *s, int64_t grace_ns) /* NOLINT(misc-no-recursion): twice */
 {
 	if (!s)
 		return NULL;
-	(void)service_free(s->limited, 0);
+	(void)service_free(s->next, 0);
 	(void)rpc_server_free(s->server, grace_ns);
 	rpc_tasks_done(&s->tasks);
 	return mem_free(s);

@@ -20,6 +20,7 @@
 #define INSTANCE_PATH_MAX 192
 #define INSTANCE_RUN_MAX \
 	80 /* bytes of an instance's directory, so that the paths of its sockets fit sun_path */
+#define INSTANCE_USER_SOCKET  "user/node.sock"
 #define INSTANCE_GROUP_SOCKET "group/node.sock"
 #define INSTANCES_MAX         64
 #define INSTANCE_MASTERS      "masters"

@@ -1,12 +1,16 @@
 #include <dirent.h>
+#include <endian.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
+#include <sys/xattr.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -353,6 +357,30 @@ static int make_group_directory(const struct up *u, struct err *err)
 	return r;
 }
 
+/* The node owns the directory of this socket, and an ACL lets @user alone pass through it. */
+static int make_user_directory(const struct up *u, uid_t user, struct err *err)
+{
+	const struct {
+		struct posix_acl_xattr_header header;
+		struct posix_acl_xattr_entry entries[5];
+	} acl = {{htole32(POSIX_ACL_XATTR_VERSION)},
+		 {{htole16(ACL_USER_OBJ), htole16(ACL_READ | ACL_WRITE | ACL_EXECUTE), UINT32_MAX},
+		  {htole16(ACL_USER), htole16(ACL_EXECUTE), htole32(user)},
+		  {htole16(ACL_GROUP_OBJ), 0, UINT32_MAX},
+		  {htole16(ACL_MASK), htole16(ACL_EXECUTE), UINT32_MAX},
+		  {htole16(ACL_OTHER), 0, UINT32_MAX}}};
+	int r = up_make_folder(u, "user", 0700, true, err);
+
+	if (r)
+		return r;
+	CLEANUP(fd_close) int fd = openat(u->run_fd, "user", O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+	if (fd < 0 || fsetxattr(fd, "system.posix_acl_access", &acl, sizeof acl, 0) < 0)
+		log_write(LOG_WARN,
+			  "commands for this instance need sudo, because its directory takes no ACL",
+			  LOG_STR("directory", u->run), LOG_STR("error", err_text(-errno)), NULL);
+	return 0;
+}
+
 static bool is_empty(DIR *directory)
 {
 	for (const struct dirent *e;
@@ -405,6 +433,9 @@ int up_prepare(struct up *u, struct err *err)
 		r = up_make_folder(u, "node", 0700, true, err);
 	if (!r && o->group)
 		r = make_group_directory(u, err);
+	if (!r && !o->join && geteuid() == 0 &&
+	    sudo_caller_uid()) /* a cluster's Datasets are not the caller's */
+		r = make_user_directory(u, sudo_caller_uid(), err);
 	if (!r && !o->join)
 		r = up_make_folder(u, "master", 0700, true, err);
 	if (!r)

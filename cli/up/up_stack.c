@@ -97,6 +97,8 @@ static void describe_node(struct up *u, struct child *c)
 		child_arg(c, "--metrics=%s", o->metrics);
 	if (o->group)
 		child_arg(c, "--listen-limited=unix:%s/" INSTANCE_GROUP_SOCKET, u->run);
+	if (faccessat(u->run_fd, "user", F_OK, 0) == 0)
+		child_arg(c, "--listen-user=unix:%s/" INSTANCE_USER_SOCKET, u->run);
 	if (geteuid() != 0) /* registering a backing file needs CAP_SYS_ADMIN */
 		child_arg(c, "--without=passthrough%s%s", o->without ? "," : "",
 			  o->without ? o->without : "");

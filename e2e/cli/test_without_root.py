@@ -99,6 +99,21 @@ def test_a_group_may_inspect_and_load_and_nothing_more(host, origin, instance):
     assert instance.json("stat", "data:/a")["cached_bytes"] == len(b"stored")
 
 
+def test_the_caller_of_sudo_may_use_the_datasets_and_nothing_more(host, origin, instance, monkeypatch):
+    def larder(user, command, status=0):
+        return host.sh(user, f"larder {command} --instance {instance.name}", status)
+
+    origin.put("a", b"stored")
+    monkeypatch.setenv("SUDO_UID", str(ALICE))
+    instance.start(s3_dataset(origin.endpoint))
+    assert larder(ALICE, f"cat {instance.mount}/a") == "stored"
+    for command in "status", "ls -l data", "load data", "evict data", "sync data", "tag data prod", "ls data@prod", "pending", "jobs":
+        larder(ALICE, command)
+    for command in "scrub", "drain", "bench", "down", "upgrade", "apply", "mount data mnt":
+        assert "sudo" in larder(ALICE, command, 1), command
+    assert "belongs to root" in larder(BOB, "status", 1)
+
+
 def test_a_mount_that_could_not_be_unmounted_is_refused(host, origin):
     host.sh(0, "cd /tmp; mkdir upper work; mount -t overlay overlay -o lowerdir=/etc,upperdir=upper,workdir=work /etc; rm /etc/mtab")
     assert "cannot unmount without /etc/mtab" in host.sh(ALICE, up(origin), 1)

@@ -319,10 +319,11 @@ static int clear(struct controller *c, const char *home, struct err *err)
 	struct err refusal = {};
 	int r = check_uninstall(c, home, &s.has_writable, &refusal);
 	if (r)
-		return err_set(err, r,
-			       "%.370s. To keep Larder instead, run helm rollback RELEASE REVISION with the newest "
-			       "revision in helm history; helm upgrade fails until then",
-			       err_words(&refusal, r));
+		return err_set(
+			err, r,
+			"%.370s. To keep Larder instead, run helm rollback RELEASE REVISION with the newest "
+			"revision in helm history; helm upgrade fails until then",
+			err_words(&refusal, r));
 	until_ns = clock_mono_ns() + WAIT_NS;
 	r = visit_all(&s, kinds, 2, delete_one);
 	if (r)
