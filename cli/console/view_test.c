@@ -78,7 +78,6 @@ static void gateway_latency_is_of_the_last_interval_and_a_tenant_sees_only_its_r
 
 static void a_tenant_learns_that_the_masters_are_down_but_not_where_they_are(void **state)
 {
-	CLEANUP(cJSON_Delete)
 	cJSON *now =
 		json_make("{'lacks_masters':true,'problems':[{'dataset':'','message':'10.0.0.1 is down'}]}");
 	char tenant[] = "a";
@@ -88,6 +87,7 @@ static void a_tenant_learns_that_the_masters_are_down_but_not_where_they_are(voi
 	assert_int_equal(cJSON_GetArraySize(json_at(now, "problems")), 1);
 	assert_true(json_is(json_at(now, "problems")->child, "remedy",
 			    "Cached reads go on. Tell your administrator."));
+	cJSON_Delete(now);
 }
 
 int main(void)

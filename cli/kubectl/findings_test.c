@@ -165,13 +165,13 @@ static void a_ready_pod_on_a_home_is_chosen(void **state)
 		char renewed[32];
 
 		(void)snprintf(renewed, sizeof renewed, "2027-01-04T15:04:%02u.000000Z", 30 - silent_s);
-		CLEANUP(cJSON_Delete)
 		cJSON *leases = json_make(
 			"[{'metadata': {'name': 'a'}, 'spec': {'renewTime': '2027-01-04T15:04:30Z'}},"
 			"{'metadata': {'name': 'b'}, 'spec': {'renewTime': $s}}]",
 			renewed);
 		assert_true(json_is(pods_choose(pods, homes, leases, NULL), "metadata.name",
 				    silent_s > 10 ? "one" : "two"));
+		cJSON_Delete(leases);
 	}
 	cJSON_Delete(pods);
 	cJSON_Delete(homes);
