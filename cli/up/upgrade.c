@@ -7,6 +7,7 @@
 #include <fcntl.h>
 #include <glob.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -23,6 +24,7 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/base/version.h"
+#include "common/namespace/format.h"
 
 #define TRY_S         10 /* for a program to tell its version */
 #define DRAIN_POLL_US 200000
@@ -131,13 +133,13 @@ static int check_status(const char *name, const Larder__V1__StatusReply *s, stru
 			name, s->node->version, name);
 	for (size_t i = 0; i < s->n_datasets; i++) {
 		const Larder__V1__WriteStatus *w = s->datasets[i]->write;
+		const char *format = w ? text_after(w->format_obstacle, "format ") : NULL;
 
-		/* Later masters begin with the number of the format. */
-		if (w && *w->format_obstacle && !text_after(w->format_obstacle, "format "))
+		if (format && strtoul(format, NULL, 10) < NAMESPACE_FORMAT_SERVED)
 			return err_set(
 				err, -ERR_UNSUPPORTED,
 				"Dataset %s/%s still has a metadata format from before " OLDEST_LIVE_VERSION
-				", because %s. Finish that "
+				" (%s). Finish that "
 				"upgrade first, or run larder down %s and then larder up without --hold-format",
 				s->datasets[i]->namespace_, s->datasets[i]->name, w->format_obstacle, name);
 	}

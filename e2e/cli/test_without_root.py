@@ -106,7 +106,7 @@ def test_the_caller_of_sudo_may_use_the_datasets_and_nothing_more(host, origin, 
     origin.put("a", b"stored")
     monkeypatch.setenv("SUDO_UID", str(ALICE))
     instance.start(s3_dataset(origin.endpoint))
-    assert larder(ALICE, f"cat {instance.mount}/a") == "stored"
+    assert larder(ALICE, "cat data:/a") == "stored"
     for command in "status", "ls -l data", "load data", "evict data", "sync data", "tag data prod", "ls data@prod", "pending", "jobs":
         larder(ALICE, command)
     for command in "scrub", "drain", "bench", "down", "upgrade", "apply", "mount data mnt":

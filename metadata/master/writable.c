@@ -228,7 +228,7 @@ static bool add_write_status(struct shards *shards, const struct node *replica, 
 	m->lost_files = usage.cache.lost_files;
 	m->evicted_age_ns = usage.cache.evicted_age_ns;
 	const char *obstacle = shards_format_obstacle(shards, m->group);
-	/* larder upgrade takes a text without this prefix for that of a 0.5.0 master, whose group is below format 5. */
+	/* larder upgrade reads the number from this text. */
 	m->format_obstacle =
 		*obstacle ? mem_printf("format %u: %s", state->format, obstacle) : mem_strdup("");
 	m->last_conflict = mem_strdup(escape_printable(usage.last_conflict));
