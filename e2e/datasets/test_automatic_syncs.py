@@ -26,6 +26,7 @@ def test_a_mounted_dataset_follows_its_bucket_unless_it_is_told_not_to(origin, i
 
     for key in "latest", "step-1/shard", "dir/file":
         origin.put(key, b"old")
+        os.utime(origin.root / "bucket" / key, (10**9, 10**9))  # only a version of a bucket at rest is held
     (origin.root / "other").mkdir()
     instance.start("---\n".join(s3_dataset(origin.endpoint, name, "other" if name == "still" else "bucket", extra)
                                 for name, extra in SPECS.items()))
