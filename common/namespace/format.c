@@ -47,7 +47,7 @@ static bool is_format_5(const NsRequest *q)
 static bool is_format_6(const NsRequest *q)
 {
 	for (size_t i = 0; i < q->n_entries; i++)
-		if (q->entries[i]->upload_ns || q->entries[i]->previous_is_inside)
+		if (q->entries[i]->upload_ns)
 			return false;
 	return !q->finds_unanswered && !(q->attributes && q->attributes->upload_ns);
 }

@@ -15,11 +15,6 @@
 #define UPLOAD_TAG_START  "%" PRIx64 "-%" PRIx64
 #define UPLOAD_TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* then the version, and when it began */
 
-/* Where the marker of a directory says that a whole copy of its previous version is. */
-enum previous_place : uint8_t { PREVIOUS_NOWHERE, PREVIOUS_BESIDE, PREVIOUS_INSIDE };
-
-#define MARKER_TAG_INSIDE 1u /* as the version in the tag of an empty marker */
-
 /* ---- late_uploads.c ---- */
 
 /* The scope of the tags at @path, after the restore of @restored_ns. */
@@ -35,9 +30,6 @@ MUST_CHECK int mirror_open(struct volume *v);
 void mirror_close(struct volume *v);
 
 /* ---- store.c ---- */
-
-/* From the size and the tag of that marker. */
-enum previous_place store_previous_place(const struct source_object *marker);
 
 /* An object as the store and the cache name it. Do not copy it. */
 struct store_file {

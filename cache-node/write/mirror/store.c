@@ -2,8 +2,6 @@
  * Access to the store, its names for objects, and its health.
  */
 #include <errno.h>
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/datasets/sync_mode.h"
@@ -174,16 +172,4 @@ bool store_probe_empty_prefixes(struct volume *v)
 	writer.timeout_ns = MIN(writer.timeout_ns, REFRESH_TIMEOUT_NS);
 	source_probe_prefixes(&writer);
 	return source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
-}
-
-enum previous_place store_previous_place(const struct source_object *marker)
-{
-	uint64_t scope, inode, version, began_ns;
-
-	if (marker->size)
-		return PREVIOUS_BESIDE;
-	return sscanf(marker->tag, UPLOAD_TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 && !inode &&
-			       version == MARKER_TAG_INSIDE
-		       ? PREVIOUS_INSIDE
-		       : PREVIOUS_NOWHERE;
 }

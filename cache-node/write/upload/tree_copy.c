@@ -315,7 +315,7 @@ static int check_marker(struct copying *c)
 
 	if (r && r != -ENOENT)
 		return err_set(c->err, r, "cannot look for the marker: %s", err_text(r));
-	return r || store_previous_place(&found) == PREVIOUS_NOWHERE;
+	return r || !found.size;
 }
 
 static int compare_level(struct copying *c, struct level *l, bool *ret_again)

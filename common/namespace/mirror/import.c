@@ -91,7 +91,6 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 	entry_add(t, dir->id, listed->name, n);
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden) {
 		n->stands_in = txn_has(t, NS_PREVIOUS_COPIES) && listed->stands_in && !stand_in_above(t, dir);
-		n->previous_is_inside = n->stands_in && listed->previous_is_inside;
 		inode_hide(t, n, true);
 	}
 	return n;
