@@ -112,7 +112,8 @@ static void note_sync(struct txn *t)
 		txn_has(t, NS_KEPT_COPIES) && n->killed_version && n->killed_version != n->version;
 
 	file_finish(t, n);
-	if (follows_kill) /* writing to an empty file is no rewrite, but can be killed too */
+	/* Writing to an empty file is no rewrite, but can be killed too. */
+	if (follows_kill && (t->q->error || t->q->closed))
 		n->killed_version = t->q->error ? n->version : 0;
 	if (was_unfinished || follows_kill)
 		inode_save(t, n);

@@ -79,8 +79,13 @@ static void move_kept_file(struct txn *t, uint64_t from_dir, const char *name, c
 	if (!new_name)
 		return;
 	char *from = inode_path(t, n);
+	NsInode *older = kept_file_find(t, m->inode->parent, m->inode->name);
 
-	kept_file_remove(t, kept_file_find(t, m->inode->parent, m->inode->name));
+	if (kept_file_outranks(t, older, k->reason)) {
+		kept_file_remove(t, n);
+		return;
+	}
+	kept_file_remove(t, older);
 	(void)entry_remove(t, n);
 	entry_add(t, m->inode->parent, new_name, n);
 	conflict_open(t, n->id, m->to, k->reason);

@@ -69,13 +69,19 @@ void kept_file_remove(struct txn *t, NsInode *n)
 	(void)inode_release(t, n, RELEASE_KEPT);
 }
 
+bool kept_file_outranks(struct txn *t, const NsInode *older, NsReason why)
+{
+	const NsConflict *k = older ? conflict_of(t, older) : nullptr;
+
+	return k && k->reason == NS_REASON(REPLACED_BY_KILLED) && why == NS_REASON(WRITER_KILLED);
+}
+
 void kept_file_add(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why)
 {
 	NsInode *older = kept_file_find(t, dir, path + strlen(path_parent(t, path)));
-	const NsConflict *k = older ? conflict_of(t, older) : nullptr;
 	char *name = kept_file_name(t, path);
 
-	if (!name || (k && k->reason == NS_REASON(REPLACED_BY_KILLED) && why == NS_REASON(WRITER_KILLED))) {
+	if (!name || kept_file_outranks(t, older, why)) {
 		(void)inode_release(t, copy, RELEASE_VERSION);
 		return;
 	}

@@ -333,6 +333,8 @@ static bool set_earlier_version_aside(struct txn *t, const NsChange *c, const Ns
 
 	if (borrows && (!object || object->spilled || object_is_in_flux(t, object->path)))
 		return false;
+	if (txn_has(t, NS_KEPT_COPIES) && !kept_file_name(t, c->path))
+		return false;
 	earlier.name = n->name;
 	NsInode *copy = content_clone(t, &earlier, &e);
 	if (borrows)

@@ -40,7 +40,10 @@ NsInode *kept_file_find(struct txn *t, uint64_t dir, const char *name);
 /* A name for what is kept of @path; NULL if the store has no room for one. */
 char *kept_file_name(struct txn *t, const char *path);
 
-/* Makes @copy, which has no name, what is kept of @path in the directory @dir. A fragment does not replace a closed version. */
+/* Whether the kept file @older, which may be NULL, stays when another is kept for @why: a fragment replaces no closed version. */
+bool kept_file_outranks(struct txn *t, const NsInode *older, NsReason why);
+
+/* Makes @copy, which has no name, what is kept of @path in the directory @dir. */
 void kept_file_add(struct txn *t, char *path, uint64_t dir, NsInode *copy, NsReason why);
 
 /* Deletes the kept file @n, which may be NULL. */
