@@ -62,7 +62,7 @@ def test_under_default_deny_it_admits_only_its_own_traffic(kube):
     for port in 7068, 7069, 7070, 7071:
         (sources,) = sources_of(rules, port)
         assert sources and all(set(one) == {"podSelector"} for one in sources)
-    assert not sources_of(rules, 8080) and apply_chart(kube) == rules
+    assert not any(sources_of(rules, port) for port in (7072, 7073, 8080)) and apply_chart(kube) == rules
 
 
 def test_a_policy_for_other_pods_closes_nothing(kube):

@@ -18,6 +18,7 @@ admits only what Larder needs. An existing one keeps its form, whatever is added
 {{- end }}
 {{- end }}
 {{- $restricted := or .Values.networkPolicy.enabled $isolated }}
+{{- if or $restricted (not (has "*" $scrapers)) }}
 # What goes out is left alone: stores and the API server are anywhere.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -42,10 +43,10 @@ spec:
     - ports: [{port: 7068}, {port: 7069}, {port: 7070}, {port: 7071}, {port: 7072}, {port: 7073}]
     - ports: [{port: 1, endPort: 7078}, {port: 7080, endPort: 65535}, {protocol: UDP}]
     {{- else }}
-    {{- if (.Values.s3).enabled }}
+    {{- if and .Values.networkPolicy.enabled (.Values.s3).enabled }}
     - ports: [{port: 7072}]
     {{- end }}
-    {{- if dig "enabled" true (.Values.browser | default dict) }}
+    {{- if and .Values.networkPolicy.enabled (dig "enabled" true (.Values.browser | default dict)) }}
     - ports: [{port: 7073}]
     {{- end }}
     - ports: [{port: 7071}]
@@ -57,4 +58,5 @@ spec:
               - {key: app.kubernetes.io/name, operator: In, values: [larder-master, larder-node, larder-pool, larder-operator, larder-backup]}
     {{- end }}
     {{- include "larder.items" (list .Values.networkPolicy.extraIngress 4) }}
+{{- end }}
 {{- end }}
