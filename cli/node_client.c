@@ -151,6 +151,7 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target,
 	q.is_private = o->is_private;
 	q.private_uid = o->user;
 	q.admits_group = o->admits_group;
+	q.ignores_owner = o->ignores_owner;
 	q.overlay_mode = o->has_overlay ? 0200 : 0;
 	/* A mount without root admits only its user, who could not otherwise read the private files in it. */
 	q.overlay_uid = o->has_overlay ? o->user : geteuid();

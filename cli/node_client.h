@@ -56,10 +56,11 @@ MUST_CHECK int node_make_overlay_room(struct rpc_client *c, const char *dataset,
 				      char *ret_disk, uint64_t *ret_limit, struct err *err);
 
 struct node_mount_options {
-	bool check_store;  /* tests writing if the mount is writable */
-	bool has_overlay;  /* to which `user` is to write */
-	bool is_private;   /* only root, and access.uid or else `user`, may use it, */
-	bool admits_group; /* and access.gid */
+	bool check_store;   /* tests writing if the mount is writable */
+	bool has_overlay;   /* to which `user` is to write */
+	bool is_private;    /* only root, and access.uid or else `user`, may use it, */
+	bool admits_group;  /* and access.gid */
+	bool ignores_owner; /* as in PublishRequest */
 	uint32_t user;
 	uint64_t version; /* that the mount keeps; 0: none */
 };

@@ -678,7 +678,8 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	p->admits_group = permit->admits_group;
 	struct node_dataset_access access;
 	node_dataset_access_get(d, &access);
-	p->private_uid = p->is_private && access.uid ? access.uid : permit->private_uid;
+	p->private_uid =
+		p->is_private && access.uid && !permit->ignores_owner ? access.uid : permit->private_uid;
 	mounts_follow(m, d); /* a pod that joins a mount must not begin with the version before */
 	r = reserve(m, p, &version, err);
 	if (r)

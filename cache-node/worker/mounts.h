@@ -57,9 +57,9 @@ struct mounts_permit {
 	bool force_gid;                     /* all files show the gid */
 	uint32_t overlay_mode, overlay_uid; /* as in PublishRequest */
 	bool keeps_version;                 /* it does not follow the dataset */
-	bool is_private;                    /* this and the next two as in PublishRequest */
+	bool is_private;                    /* this and the rest as in PublishRequest */
 	uint32_t private_uid;
-	bool admits_group;
+	bool admits_group, ignores_owner;
 };
 
 /* Mounts a dataset at @target. Mounting what is mounted there already is no error. 0 with the version shown; -EBUSY when

@@ -16,6 +16,7 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/fuse/readonly/nodes.h"
 #include "cache-node/worker/attachments.h"
+#include "cache-node/worker/callers.h"
 #include "cache-node/worker/console.h"
 #include "cache-node/worker/listing.h"
 #include "cache-node/worker/listing_earlier.h"
@@ -43,6 +44,7 @@
 
 struct service {
 	atomic_int admitting;
+	enum callers callers;
 	struct service_config config;
 	struct rpc_server *server;
 	struct rpc_tasks tasks;
@@ -361,7 +363,7 @@ static void run_publish(struct rpc_task *t)
 				   &(struct mounts_permit){admit, t, q->profile, q->gid, q->writable,
 							   q->force_gid, q->overlay_mode, q->overlay_uid,
 							   q->version != 0, q->is_private, q->private_uid,
-							   q->admits_group},
+							   q->admits_group, q->ignores_owner},
 				   &err);
 	if (!r && q->directory[0] && q->writable && node_dataset_channel(d) &&
 	    may_write(service_of(t), q->capability))
@@ -636,6 +638,13 @@ static void run_job(struct rpc_task *t)
 	if (!r)
 		r = q->cluster ? member_run(service_of(t)->config.member, q, send_progress, t->call, &err)
 			       : jobs_run(service_of(t)->config.parts.jobs, q, send_progress, t->call, &err);
+	/* The caller may look at a mount next, and the switch in the background takes a moment. */
+	if (!r && q->kind == LARDER__V1__JOB_SPEC__KIND__SYNC && service_of(t)->config.parts.mounts) {
+		CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), &name, &(struct err){});
+
+		if (d)
+			mounts_follow(service_of(t)->config.parts.mounts, d);
+	}
 	rpc_finish(t->call, r, &err);
 }
 
@@ -889,70 +898,36 @@ static const struct rpc_method methods[] = {
 	METHOD("Leftovers", leftovers_request, leftover, true, leftovers),
 };
 
-static void deny(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
+static void deny(void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
 {
-	struct err err = {0};
-
-	rpc_finish(call,
-		   err_set(&err, -EACCES,
-			   "your group may only inspect this instance and load data; run this with sudo, "
-			   "or flush a path with setfattr -n user.larder.flush PATH"),
-		   &err);
-}
-
-static void run_only_load(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
-{
-	const Larder__V1__JobSpec *q = (const void *)request;
-	bool is_load = q->kind == LARDER__V1__JOB_SPEC__KIND__LOAD && !q->id[0] && !q->owner[0] &&
-		       !q->preload && !q->copy && !q->snapshot;
-
-	(is_load ? run : deny)(ctx, call, request);
-}
-
-static void deny_to_user(UNUSED void *ctx, struct rpc_call *call, UNUSED const ProtobufCMessage *request)
-{
+	const struct service *s = ctx;
 	struct err err = {};
 
-	rpc_finish(
-		call,
-		err_set(&err, -EACCES, "this concerns more than the instance's Datasets; run it with sudo"),
-		&err);
+	rpc_finish(call, callers_deny(s->callers, &err), &err);
 }
 
-static void run_for_user(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
+static void run_limited(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	const Larder__V1__JobSpec *q = (const void *)request;
-	bool is_allowed = q->kind != LARDER__V1__JOB_SPEC__KIND__SCRUB && !q->id[0] && !q->owner[0] &&
-			  !q->preload && !q->remove_directory[0] && !(q->copy && q->copy->fill);
+	const struct service *s = ctx;
 
-	(is_allowed ? run : deny_to_user)(ctx, call, request);
+	(callers_may_run(s->callers, (const void *)request) ? run : deny)(ctx, call, request);
 }
 
-static bool is_among(const struct rpc_method *m, const char *const *names, size_t count)
+static void pending_limited(void *ctx, struct rpc_call *call, const ProtobufCMessage *request)
 {
-	for (size_t i = 0; i < count; i++)
-		if (strcmp(strrchr(m->path, '/') + 1, names[i]) == 0)
-			return true;
-	return false;
+	const struct service *s = ctx;
+
+	(callers_may_ask_pending(s->callers, (const void *)request) ? pending : deny)(ctx, call, request);
 }
 
-enum callers { CALLERS_ROOT, CALLERS_USER, CALLERS_GROUP };
-
-/* A method that is not named here is denied. None of these takes a local path or a source. */
 static void limit_method(struct rpc_method *m, enum callers callers)
 {
-	static const char *const for_all[] = {"Incarnation", "Status", "List",     "Stat",   "Versions",
-					      "Diff",        "Jobs",   "Overview", "Browse", "Profile"};
-	static const char *const for_user[] = {"Cat",     "Tags",   "FileVersions", "ListAt",   "StatAt",
-					       "CatAt",   "DiffAt", "CancelJob",    "Tasks",    "Doctor",
-					       "Pending", "Flush",  "Lost",         "Leftovers"};
-
-	if (callers == CALLERS_ROOT || is_among(m, for_all, LENGTH(for_all)))
-		return;
-	if (callers == CALLERS_GROUP)
-		m->handle = m->handle == run ? run_only_load : deny;
-	else if (!is_among(m, for_user, LENGTH(for_user)))
-		m->handle = m->handle == run ? run_for_user : deny_to_user;
+	if (m->handle == run)
+		m->handle = run_limited;
+	else if (m->handle == pending)
+		m->handle = pending_limited;
+	else if (!callers_may_call(callers, strrchr(m->path, '/') + 1))
+		m->handle = deny;
 }
 
 /* Puts a new service in front of the list *@first. */
@@ -964,6 +939,7 @@ static int start(const struct service_config *config, enum callers callers, cons
 	if (!s)
 		return err_set(err, -ENOMEM, "out of memory");
 	s->config = *config;
+	s->callers = callers;
 	memcpy(s->methods, methods, sizeof methods);
 	for (size_t i = 0; i < LENGTH(methods); i++)
 		limit_method(&s->methods[i], callers);

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "cli/kubectl/plugin.h"
+#include "common/base/clock.h"
 #include "common/base/version.h"
 
 static int run(int argc, char **argv)
@@ -23,7 +24,7 @@ static int run(int argc, char **argv)
 
 	if (argc > 1 && strcmp(argv[1], "help") == 0)
 		argv[1] = dashed;
-	int r = words_read(argc, argv, &w, &err);
+	int r = words_read(argc, argv, clock_wall_ns(), &w, &err);
 	if (r)
 		return plugin_fail(EXIT_USAGE, &err, r);
 	if (w.given[WORD_HELP])

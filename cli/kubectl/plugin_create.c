@@ -18,7 +18,8 @@
 #define CREATED_BY "app.kubernetes.io/created-by"
 #define PLUGIN     "kubectl-larder"
 
-#define SECRET_DELAY_S 20 /* the operator reads Secrets every 15 seconds */
+#define SECRET_DELAY_S 20  /* the operator reads Secrets every 15 seconds */
+#define UNANSWERED_S   300 /* without a listing in progress */
 #define NOTICE_S       10
 #define FAILURES_MAX   10 /* polls in a row: an API server may be restarting */
 
@@ -177,6 +178,20 @@ static const cJSON *dataset_in(const cJSON *items)
 	return cJSON_GetArrayItem(items, cJSON_GetArraySize(items) - 1);
 }
 
+static bool is_same_store(const cJSON *a, const cJSON *b)
+{
+	static const char *const fields[] = {"endpoint",  "account",   "bucket",
+					     "container", "reference", "nameNodes"};
+
+	for (size_t i = 0; i < LENGTH(fields); i++) {
+		const cJSON *x = json_member(a, fields[i]), *y = json_member(b, fields[i]);
+
+		if ((x || y) && !cJSON_Compare(x, y, true))
+			return false;
+	}
+	return true;
+}
+
 /* The keys for one URL must not go to the endpoint of another. */
 static int check_replacement(const struct words *w, const cJSON *wanted, struct err *err)
 {
@@ -192,8 +207,7 @@ static int check_replacement(const struct words *w, const cJSON *wanted, struct 
 		const cJSON *present =
 			json_member(json_first(json_at(existing, "spec.sources")), store->string);
 
-		if (!r && cJSON_IsObject(store) &&
-		    (!present || strcmp(json_text(present, "endpoint"), json_text(store, "endpoint")) != 0))
+		if (!r && cJSON_IsObject(store) && (!present || !is_same_store(present, store)))
 			r = err_set(err, -EINVAL, "Dataset %s has another store or endpoint than %s",
 				    w->dataset, w->url);
 	}
@@ -262,7 +276,7 @@ static const cJSON *find_failure(const cJSON *status, bool *ret_may_pass)
 
 static int await_ready(const struct words *w, struct err *err)
 {
-	for (int polls = 0, failures = 0, failing = 0;; polls++, (void)sleep(1)) {
+	for (int polls = 0, failures = 0, failing = 0, idle = 0;; polls++, (void)sleep(1)) {
 		CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 		int r = plugin_dataset(w, &dataset, err);
 		const cJSON *status = json_at(dataset, "status");
@@ -282,9 +296,16 @@ static int await_ready(const struct words *w, struct err *err)
 					       : "correct that, or ");
 		if (!failure && condition_holds(status, "Ready"))
 			return 0;
+		const cJSON *ready = condition_find(status, "Ready");
+
+		idle = json_is(ready, "reason", "Listing") ? 0 : idle + 1;
+		if (idle > UNANSWERED_S)
+			return err_set(err, -ETIMEDOUT, "Dataset %s was created, but is not ready: %.300s",
+				       w->dataset,
+				       ready ? json_text(ready, "message") : "the operator has not answered");
 		if (polls == NOTICE_S && !w->json)
 			term_line(stderr, "waiting for the Dataset, which stays after Ctrl-C: %s",
-				  json_text(condition_find(status, "Ready"), "message"));
+				  json_text(ready, "message"));
 	}
 }
 

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "cli/kubectl/words.h"
+#include "common/base/clock.h"
 
 struct test_line {
 	char text[4096], *argv[300];
@@ -37,7 +38,7 @@ static inline int test_words(const char *text, struct words *ret, struct err *er
 {
 	struct test_line *l = test_line(text);
 
-	return words_read(l->argc, l->argv, ret, err);
+	return words_read(l->argc, l->argv, clock_wall_ns(), ret, err);
 }
 
 static char test_caught[16384];

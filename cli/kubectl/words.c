@@ -6,7 +6,6 @@
 
 #include "cli/commands.h"
 #include "cli/output/terminal.h"
-#include "common/base/clock.h"
 #include "common/base/mem.h"
 #include "cli/when.h"
 #include "common/base/nearest.h"
@@ -133,13 +132,12 @@ const char *words_verb_name(enum verb verb)
 	return commands[verb].name;
 }
 
-static const char *time_in_utc(const char *text, char out[MOMENT_TEXT_BYTES])
+static const char *time_in_utc(const char *text, int64_t now_ns, char out[MOMENT_TEXT_BYTES])
 {
 	int64_t ns;
 
-	return moment_is_relative(text) || moment_parse(text, clock_wall_ns(), &ns, NULL)
-		       ? text
-		       : moment_format_utc(ns, out);
+	return moment_is_relative(text) || moment_parse(text, now_ns, &ns, NULL) ? text
+										 : moment_format_utc(ns, out);
 }
 
 int words_for_larder(const struct words *w, char **ret, size_t *count)
@@ -158,7 +156,7 @@ int words_for_larder(const struct words *w, char **ret, size_t *count)
 			continue;
 		char time[MOMENT_TEXT_BYTES];
 		if (id == WORD_AT)
-			value = time_in_utc(value, time);
+			value = time_in_utc(value, w->now_ns, time);
 		ret[*count] =
 			mem_printf("%s%s%s", options[id].dashed, options[id].spec.value ? "=" : "", value);
 		if (!ret[*count])
@@ -173,12 +171,11 @@ static bool takes_versions(enum verb verb)
 	return verb == VERB_tag || verb == VERB_diff;
 }
 
-const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES])
+const char *words_time_for_pod(const char *text, int64_t now_ns, char out[MOMENT_TEXT_BYTES])
 {
 	Larder__V1__When when;
 
-	return when_parse(text, clock_wall_ns(), &when, NULL) || !when.time_ns ? text
-									       : time_in_utc(text, out);
+	return when_parse(text, now_ns, &when, NULL) || !when.time_ns ? text : time_in_utc(text, now_ns, out);
 }
 
 static int take_dataset(struct words *w, const char *word, struct err *err)
@@ -200,7 +197,7 @@ static int take_dataset(struct words *w, const char *word, struct err *err)
 		return r;
 	memcpy(w->dataset, ref.name, sizeof w->dataset);
 	(void)snprintf(w->when, sizeof w->when, "%s",
-		       words_time_for_pod(ref.when, (char[MOMENT_TEXT_BYTES]){0}));
+		       words_time_for_pod(ref.when, w->now_ns, (char[MOMENT_TEXT_BYTES]){0}));
 	if (word[strcspn(word, "/:")] == '/')
 		memcpy(w->namespace_, ref.namespace_, sizeof w->namespace_);
 	if (ref.has_path)
@@ -258,7 +255,7 @@ static int take_later_state(struct words *w, int number, const char *word, struc
 			"\"%.80s\": compare with %s or %s@WHEN, and give a path only in the first argument",
 			word, w->dataset, w->dataset);
 	(void)snprintf(w->later, sizeof w->later, "%s",
-		       words_time_for_pod(ref.when, (char[MOMENT_TEXT_BYTES]){0}));
+		       words_time_for_pod(ref.when, w->now_ns, (char[MOMENT_TEXT_BYTES]){0}));
 	return 0;
 }
 
@@ -304,11 +301,12 @@ static int take_operand(struct words *w, int number, const char *word, struct er
 }
 
 /* *ret_operands counts the command too. */
-static int take_all(int argc, char **argv, struct words *w, int *ret_operands, struct err *err)
+static int take_all(int argc, char **argv, int64_t now_ns, struct words *w, int *ret_operands,
+		    struct err *err)
 {
 	struct option_spec specs[WORD_COUNT];
 
-	*w = (struct words){.json = false};
+	*w = (struct words){.now_ns = now_ns};
 	*ret_operands = 0;
 	int r = find_verb(argc, argv, &w->verb, err);
 	struct options o = options_over(specs, specs_of(w->verb, specs), argc, argv);
@@ -352,10 +350,10 @@ static int check_together(const struct words *w, int operands, struct err *err)
 	return 0;
 }
 
-int words_read(int argc, char **argv, struct words *ret, struct err *err)
+int words_read(int argc, char **argv, int64_t now_ns, struct words *ret, struct err *err)
 {
 	struct words w;
-	int operands, r = take_all(argc, argv, &w, &operands, err);
+	int operands, r = take_all(argc, argv, now_ns, &w, &operands, err);
 
 	if (!r && !w.given[WORD_HELP] && !w.given[WORD_VERSION])
 		r = check_together(&w, operands, err);
@@ -436,7 +434,7 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 	int operands, id = argc > 1 ? option_with_value(argv[argc - 1], strlen(argv[argc - 1])) : WORD_NONE;
 
 	*ret_begun = begun;
-	if (take_all(id ? argc - 1 : argc, argv, ret, &operands, NULL) != 0)
+	if (take_all(id ? argc - 1 : argc, argv, 0, ret, &operands, NULL) != 0)
 		return "";
 	if (!id && equals && (id = option_with_value(begun, (size_t)(equals - begun))) != WORD_NONE)
 		*ret_begun = equals + 1;

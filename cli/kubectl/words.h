@@ -47,10 +47,11 @@ struct words {
 	size_t path_count;
 	const char *passed[WORDS_PASSED_MAX]; /* words for each run of kubectl */
 	size_t passed_count;
+	int64_t now_ns; /* for times that name no date */
 };
 
 /* Reads @argv, whose first is not looked at. 0; -EINVAL with words. */
-MUST_CHECK int words_read(int argc, char **argv, struct words *ret, struct err *err);
+MUST_CHECK int words_read(int argc, char **argv, int64_t now_ns, struct words *ret, struct err *err);
 
 /* The name of a command; static. */
 const char *words_verb_name(enum verb verb);
@@ -74,6 +75,6 @@ const char *words_complete(int argc, char **argv, FILE *out, struct words *ret, 
 void words_offer(FILE *out, const char *begun, const char *word, const char *help);
 
 /* Returns a date and time in UTC, in @out, because the pod does not know the user's zone. Any other @text is returned as it is. */
-const char *words_time_for_pod(const char *text, char out[MOMENT_TEXT_BYTES]);
+const char *words_time_for_pod(const char *text, int64_t now_ns, char out[MOMENT_TEXT_BYTES]);
 
 #endif

@@ -6,7 +6,7 @@
 #include "common/dataset/limits.h"
 #include "common/dataset/writable.h"
 
-static bool has_same_access(const struct dataset *a, const struct dataset *b)
+bool has_same_access(const struct dataset *a, const struct dataset *b)
 {
 	return a->access.uid == b->access.uid && a->access.gid == b->access.gid &&
 	       a->access.mode == b->access.mode && a->access.stored_modes == b->access.stored_modes;

@@ -16,6 +16,9 @@ enum change {
 /* @next is NULL if the Dataset is removed. */
 enum change change_between(const struct dataset *now, const struct dataset *next);
 
+/* In spec.access. */
+bool has_same_access(const struct dataset *a, const struct dataset *b);
+
 /* In every field. False also without memory. */
 bool sources_are_equal(const struct dataset *a, const struct dataset *b);
 bool datasets_are_equal(const struct dataset *a, const struct dataset *b);

@@ -348,7 +348,7 @@ static bool add_objects(cJSON *objects, cJSON *document)
 
 	if (!items && cJSON_IsObject(document))
 		return attach(objects, NULL, document);
-	while (is_good && cJSON_IsArray(items) && items->child)
+	while (is_good && items && cJSON_IsArray(items) && items->child)
 		is_good = add_objects(objects, cJSON_DetachItemFromArray(items, 0));
 	(void)json_free(document);
 	return is_good;

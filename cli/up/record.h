@@ -19,6 +19,7 @@ struct record_target {
 	char target[PATH_MAX];
 	bool made;         /* the folder is ours to remove */
 	bool admits_group; /* the user has written the Dataset's access.gid; not stored */
+	bool admits_owner; /* the same for any of its access settings */
 	bool is_added;     /* by larder mount; not stored, as the next */
 	uint64_t version;  /* that it keeps; 0: it follows the Dataset */
 };

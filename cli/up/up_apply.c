@@ -381,6 +381,23 @@ static const char *reason_to_unmount(const struct apply *a, const struct record_
 	return NULL;
 }
 
+/* Whether @t, of larder mount, is in the way. One that keeps its version outlasts other sources, but not other access. */
+static bool blocks_change(const struct apply *a, const struct record_target *t)
+{
+	const struct record *plan = &a->next.record;
+	enum change change = change_of(a, t->dataset);
+
+	for (size_t i = 0; i < plan->target_count; i++) {
+		const char *rest = text_after(t->target, plan->targets[i].target);
+
+		if (rest && (!*rest || *rest == '/'))
+			return true;
+	}
+	return change != CHANGE_LIVE &&
+	       (change == CHANGE_DELETE || !t->version ||
+		!has_same_access(find_spec(&a->before, t->dataset), find_spec(&a->after, t->dataset)));
+}
+
 static int check_holders(const struct apply *a, struct err *err)
 {
 	const struct up *u = a->u;
@@ -388,8 +405,7 @@ static int check_holders(const struct apply *a, struct err *err)
 	for (size_t i = 0; i < u->record.target_count; i++) {
 		const struct record_target *t = &u->record.targets[i];
 		const char *reason = reason_to_unmount(a, t);
-		enum change change = t->is_added ? change_of(a, t->dataset) : CHANGE_LIVE;
-		if (change == CHANGE_DELETE || (change != CHANGE_LIVE && !t->version))
+		if (t->is_added && blocks_change(a, t))
 			return err_set(err, -EBUSY,
 				       "nothing was changed: the change of %s needs larder unmount %s first",
 				       t->dataset, t->target);

@@ -290,6 +290,7 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 					     .version = t->version,
 					     .is_private = geteuid() == 0 && !u->o->allow_other,
 					     .admits_group = t->admits_group,
+					     .ignores_owner = u->o->join && !t->admits_owner,
 					     .user = sudo_caller_uid()};
 	char source[sizeof OVERLAY_MARK + sizeof u->run];
 	struct mount_entry m;

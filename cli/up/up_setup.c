@@ -524,9 +524,12 @@ static int examine_document(struct up *u, const struct up_document *d, struct er
 
 	if (r)
 		return err_set(err, r, "%s/%s: %s", u->run, d->name, err_text(r));
-	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++)
-		u->record.targets[i].admits_group |=
-			documents_set_group(text, len, u->record.targets[i].dataset);
+	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++) {
+		struct record_target *t = &u->record.targets[i];
+
+		t->admits_group |= documents_set_group(text, len, t->dataset);
+		t->admits_owner |= documents_opened_mount(text, len, t->dataset);
+	}
 	return 0;
 }
 
