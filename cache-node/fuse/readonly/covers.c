@@ -89,7 +89,7 @@ int covers_refresh(struct session *s, int64_t age_ns, struct err *err)
 		return 0;
 	int r = mounter_covered(s->mounter, s->shm.h->session, age_ns ? NS_PER_S : PATIENCE_NS, &paths, &len,
 				err);
-	if (r == -EOPNOTSUPP) /* a mounter of the previous release */
+	if (r == -EOPNOTSUPP || r == -ENOENT) /* a mounter of the previous release; or the mount is gone */
 		return 0;
 	return r ? r : store(s, paths, len);
 }
@@ -107,16 +107,18 @@ bool covers_has(struct session *s, uint64_t ino)
 	return bsearch(&ino, s->covers->inos, s->covers->count, sizeof ino, compare) != NULL;
 }
 
-bool covers_may_be_open(const struct session *s, const struct shm_node *node)
+bool covers_may_be_open(const struct session *s, const struct shm_node *node, enum vfs_type type)
 {
 	return atomic_load(&node->opens_cached) || atomic_load(&node->opens_passthrough) ||
-	       (s->no_open && node->flags & SHM_NODE_PAGES);
+	       (s->no_open && type == VFS_FILE);
 }
 
-static bool replace_unused(struct session *s, struct shm_node *node, const struct nodes_key *key)
+static bool replace_unused(struct session *s, struct shm_node *node, enum vfs_type type,
+			   const struct nodes_key *key)
 {
 	LOCK_GUARD(&s->opens_lock);
-	if (covers_may_be_open(s, node) || hash_table_find(&s->opens.by_node, atomic_load(&node->id), NULL))
+	if (covers_may_be_open(s, node, type) ||
+	    hash_table_find(&s->opens.by_node, atomic_load(&node->id), NULL))
 		return false;
 	node->flags &= SHM_NODE_LISTED;
 	nodes_move(s->nodes, node, key);
@@ -124,9 +126,9 @@ static bool replace_unused(struct session *s, struct shm_node *node, const struc
 	return true;
 }
 
-bool covers_replace(struct session *s, struct shm_node *node, const struct nodes_key *key)
+bool covers_replace(struct session *s, struct shm_node *node, enum vfs_type type, const struct nodes_key *key)
 {
-	if (!replace_unused(s, node, key))
+	if (!replace_unused(s, node, type, key))
 		return false;
 	/* The old pages must be gone before the next open. No READ holds one locked, unless files are read without being opened. */
 	if (s->no_open)

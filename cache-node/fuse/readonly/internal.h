@@ -338,10 +338,11 @@ bool covers_any(const struct session *s);
 bool covers_has(struct session *s, uint64_t ino);
 
 /* Without opens, that is true of every file that has been read. */
-bool covers_may_be_open(const struct session *s, const struct shm_node *node);
+bool covers_may_be_open(const struct session *s, const struct shm_node *node, enum vfs_type type);
 
 /* Makes a covered node stand for the entry @key of the same type. False while it is in use. session.tree is held. */
-MUST_CHECK bool covers_replace(struct session *s, struct shm_node *node, const struct nodes_key *key);
+MUST_CHECK bool covers_replace(struct session *s, struct shm_node *node, enum vfs_type type,
+			       const struct nodes_key *key);
 
 /* ---- promotion.c ---- */
 

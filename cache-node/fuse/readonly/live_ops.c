@@ -316,7 +316,7 @@ static struct fuse_entry_param describe(const struct call *c, const struct vfs_r
 				      .attached = true};
 	struct shm_node *covered = lookups ? find_covered(s, key.ino, &key) : NULL;
 	if (covered && (session_entry(s, covered, &old) != 0 || old.e.type != e.type ||
-			!covers_replace(s, covered, &key)))
+			!covers_replace(s, covered, e.type, &key)))
 		return describe_kept(c, covered, lookups);
 	const struct shm_node *node = lookups ? nodes_intern(s->nodes, &key) : NULL;
 	struct fuse_entry_param p = {.ino = node ? node->id : 0,

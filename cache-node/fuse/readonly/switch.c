@@ -131,7 +131,8 @@ static void part_from(struct move *m, struct shm_node *node, bool found)
 		open_checks_refetch(s, m->old->e.path);
 	if (is_covered && has_record)
 		return; /* the next lookup decides */
-	if (is_covered && found && m->old->e.type == m->new_->e.type && covers_replace(s, node, &key))
+	if (is_covered && found && m->old->e.type == m->new_->e.type &&
+	    covers_replace(s, node, m->old->e.type, &key))
 		return;
 	if (is_covered || (!found && !has_record && m->old->e.type == VFS_DIR)) {
 		keep_behind(m, node, is_covered);
@@ -349,7 +350,7 @@ static bool may_follow(struct session *s, struct shm_node *node, struct vfs_entr
 	if (!covers_has(s, node->ino))
 		return true;
 	memcpy(path, f->e.path, f->e.path_len);
-	return !covers_may_be_open(s, node) &&
+	return !covers_may_be_open(s, node, type) &&
 	       vfs_resolve(s->trees[atomic_load(&s->shm.h->current)], path, f->e.path_len, f) == 0 &&
 	       f->e.type == type;
 }
