@@ -387,8 +387,10 @@ static void dataset_is_deleted_after_restore(void)
 
 static void *gather(void *node)
 {
+	atomic_bool stops = false;
+
 	(void)restart(node);
-	(void)!staging_gather(volume_blobs(((struct node *)node)->volume), &(atomic_bool){false});
+	(void)!staging_gather(volume_blobs(((struct node *)node)->volume), &stops);
 	return nullptr;
 }
 

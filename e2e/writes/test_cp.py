@@ -24,7 +24,8 @@ def cp(instance, *words, check=0):
 
 def counts(instance, *words, check=0):
     found = json.loads(cp(instance, "--output=json", *words, check=check).stdout)["copy"]
-    return {name: int(count) for name, count in found.items() if name != "target" and int(count) and not name.startswith("planned")}
+    return {name: int(count) for name, count in found.items()
+            if name not in ("target", "note") and int(count) and not name.startswith("planned")}
 
 
 def describe(root):

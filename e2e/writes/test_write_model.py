@@ -142,7 +142,7 @@ class Actor:
         assert job.returncode == (-signal.SIGKILL if kills else 0)
         if is_undone:
             def fragments():
-                lines = self.c.nodes[0].cli("pending", f"data:/{self.name}", "-o", "json").stdout.splitlines()
+                lines = self.model.c.nodes[0].cli("pending", f"data:/{self.name}", "-o", "json").stdout.splitlines()
                 return [os.path.basename(item["path"]) for item in map(json.loads, lines) if item.get("state") == "fragment"]
             for name in wait_for("the fragment", fragments, 120):
                 (root / name).unlink()

@@ -59,8 +59,12 @@ static bool add_glob(struct dataset_list *globs, const struct dataset_source *so
 	if (!items || !name || !key_is_path || name_of_key(name, strlen(name), false, path, &len) != 0)
 		return false;
 	path[len] = 0;
-	items[globs->count] = glob_escape(path);
-	return items[globs->count] && !glob_error(items[globs->count++]);
+	char *glob = glob_escape(path);
+
+	if (!glob)
+		return false;
+	items[globs->count++] = glob;
+	return !glob_error(glob);
 }
 
 bool repair_take(struct node_dataset *d, struct changed_keys *ret_keys, struct dataset_list *ret_globs)

@@ -22,7 +22,7 @@ struct shown {
 /* Text of the registry, for a message. */
 static struct shown show(const char *text)
 {
-	struct shown s;
+	struct shown s = {};
 
 	response_copy_clean(s.text, sizeof s.text, text, strlen(text));
 	return s;

@@ -100,8 +100,11 @@ static size_t add_member(char type, const char *name, const char *target, size_t
 	for (size_t i = 0; i < BLOCK; i++)
 		sum += (uint8_t)h[i];
 	(void)snprintf(h + 148, 7, "%06o", sum & 0777777);
-	for (size_t i = 0; i < size; i += sizeof(uint64_t))
-		memcpy(tar.bytes + offset + i, &(uint64_t){rng_next(rng)}, MIN(sizeof(uint64_t), size - i));
+	for (size_t i = 0; i < size; i += sizeof(uint64_t)) {
+		uint64_t word = rng_next(rng);
+
+		memcpy(tar.bytes + offset + i, &word, MIN(sizeof word, size - i));
+	}
 	tar.size = offset + (size + BLOCK - 1) / BLOCK * BLOCK;
 	return offset;
 }

@@ -180,8 +180,10 @@ static int get_expiry(const struct write_job *rules_of, struct source_expiry *re
 	char *prefix = mem_printf("%s%s", s3_source_of(job.writer->source)->prefix, rules_of->key);
 	WEB_CALL_CLEANUP struct web_call call = {.method = "GET"};
 
+	if (!prefix)
+		return write_fail(&job, -ENOMEM, NULL);
 	call_printf(&call, &call.target, "lifecycle=");
-	int rc = prefix ? web_call_run(&job, &call) : write_fail(&job, -ENOMEM, NULL);
+	int rc = web_call_run(&job, &call);
 	if (rc)
 		return strcmp(call.store_code, "NoSuchLifecycleConfiguration") == 0 ? 0 : rc;
 	rc = s3_lifecycle_expiry(call_string(&call.reply), prefix, strlen(prefix) - strlen(rules_of->key),
