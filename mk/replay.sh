@@ -56,6 +56,7 @@ if [ -n "${LARDER_RECORD_OLD:-}" ]; then
 	old_simulations="$old_simulations build/cache-node/fuse/writable/requests_test"
 	# shellcheck disable=SC2086 # a list of targets
 	tree=$(sh mk/released.sh --quick 34d505b1 $old_simulations)
+	count=1 # keeps the recordings small
 	for format in 1 2 3 4 5; do
 		for simulation in $old_simulations; do
 			record $format "$tree/$simulation"

@@ -43,13 +43,10 @@ static bool is_format_5(const NsRequest *q)
 	       !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata && !q->seen_inode;
 }
 
-/* A request with an operation or a field that format 7 has added belongs here. */
+/* A request with an operation or a field that format 7 has added belongs here. A release ignores unknown fields of nested messages. */
 static bool is_format_6(const NsRequest *q)
 {
-	for (size_t i = 0; i < q->n_entries; i++)
-		if (q->entries[i]->upload_ns)
-			return false;
-	return !q->finds_unanswered && !(q->attributes && q->attributes->upload_ns);
+	return !q->finds_unanswered;
 }
 
 bool ns_format_accepts(uint32_t format, const NsRequest *q)
