@@ -123,3 +123,14 @@ def test_a_changed_bucket_or_key_is_tested_before_anything_changes(origin, insta
     origin.heal()
     apply(instance, with_key("rotated"))
     assert (mount / "f").read_bytes() == b"data"
+
+
+def test_a_pinned_mount_does_not_outlast_its_access(instance, origin, folder):
+    origin.put("a", b"1")
+    (folder / "pinned").mkdir()
+    instance.start(s3_dataset(origin.endpoint)).cli("mount", "data@1", folder / "pinned", check=0)
+    private = s3_dataset(origin.endpoint, extra='  access: {mode: "0400"}\n')
+    assert f"larder unmount {folder}/pinned" in apply(instance, private, check=1)
+    instance.cli("unmount", folder / "pinned", check=0)
+    apply(instance, private)
+    assert (instance.mount / "a").stat().st_mode & 0o777 == 0o400

@@ -109,7 +109,7 @@ def test_the_caller_of_sudo_may_use_the_datasets_and_nothing_more(host, origin, 
     assert larder(ALICE, "cat data:/a") == "stored"
     for command in "status", "ls -l data", "load data", "evict data", "sync data", "tag data prod", "ls data@prod", "pending", "jobs":
         larder(ALICE, command)
-    for command in "scrub", "drain", "bench", "down", "upgrade", "apply", "mount data mnt":
+    for command in "scrub", "drain", "bench", "down", "upgrade", "apply", "mount data mnt", "pending --orphan all --discard":
         assert "sudo" in larder(ALICE, command, 1), command
     assert "belongs to root" in larder(BOB, "status", 1)
 

@@ -19,6 +19,9 @@ def api_server():
         try:
             tools.script("up")
             tools.kubectl("create", "namespace", "larder")
+            tools.kubectl("create", "-f", "-", text=json.dumps({  # or the chart refuses the cluster
+                "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "example.com/disks",
+                "metadata": {"name": "disks", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}}))
             yield tools
         finally:
             tools.script("down")
@@ -38,7 +41,7 @@ def add_policy(kube, selector):
 
 def apply_chart(kube):
     """Applies the policy as an installation or an upgrade would, and returns its rules."""
-    rendered = kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "--dry-run=server", "--is-upgrade",
+    rendered = kube.command("helm", "template", "larder", "charts/larder", "-n", "larder", "--dry-run=server",
                             "--take-ownership", "--show-only", "templates/network.yaml")
     return json.loads(kube.kubectl("apply", "-f", "-", "-o", "json", text=rendered))["spec"]["ingress"]
 

@@ -378,7 +378,8 @@ def test_a_cluster_comes_back_with_its_versions_and_is_cleaned_up_after_a_kill(c
 
 def test_a_node_joins_masters_that_run_elsewhere_by_a_token(folder, instance):
     write(folder / "src/a", b"1")
-    write(folder / "files/data.yaml", file_dataset(folder / "src").encode())
+    write(folder / "files/data.yaml", (file_dataset(folder / "src") + "  access: {uid: 1002}\n").encode())  # meant for pods
+    instance.allows_other = False
     group = Group(folder, count=1, authority=OwnAuthority(folder / "authority"))
     address, identity = group.masters[1].address, folder / "identity"
     operator = subprocess.Popen([build_dir() / "libexec/larder/larder-operator", "--files", folder / "files", "--masters", address,
@@ -393,6 +394,8 @@ def test_a_node_joins_masters_that_run_elsewhere_by_a_token(folder, instance):
         write(folder / "token", group.authority.run("token", "n1").encode())
         wait_for("the mount", lambda: "\nready; " in instance.output(), 60)
         assert (instance.mount / "a").read_bytes() == b"1" and not (instance.run / "master.pid").exists()
+        assert (instance.mount / "a").stat().st_uid == 1002
+        assert subprocess.run(["cat", instance.mount / "a"], user=1002, cwd="/", capture_output=True, check=False).returncode
         assert group.status()["masters"][0]["certificates"] == 1
     finally:
         instance.end()
