@@ -43,7 +43,7 @@ static bool is_format_5(const NsRequest *q)
 	       !q->marker_is_gone && !q->lacks_previous && !q->lacks_metadata && !q->seen_inode;
 }
 
-/* A request with an operation or a field that format 7 has added belongs here. A release ignores unknown fields of nested messages. */
+/* An operation or a field that format 7 has added belongs here, unless it is nested: a release ignores those. */
 static bool is_format_6(const NsRequest *q)
 {
 	return !q->finds_unanswered;
