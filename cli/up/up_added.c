@@ -11,7 +11,7 @@
 #include "cli/up/upgrade.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
-#include "common/base/text.h"
+#include "common/namespace/paths.h"
 #include "csi-driver/mounter.h"
 
 #define POINTS_FILE "mount-points" /* in the run directory, which the daemons cannot write to */
@@ -42,13 +42,6 @@ static int allow_points(const struct up *u, const char *more, struct err *err)
 	return r ? err_set(err, r, "writing to %s: %s", u->run, err_text(r)) : 0;
 }
 
-static bool is_at_or_below(const char *path, const char *directory)
-{
-	const char *rest = *directory ? text_after(path, directory) : NULL;
-
-	return rest && (!*rest || *rest == '/');
-}
-
 static int check_target(const struct up *u, const char *target, struct err *err)
 {
 	if (u->o->nodes)
@@ -58,7 +51,7 @@ static int check_target(const struct up *u, const char *target, struct err *err)
 	if (u->record.target_count == RECORD_TARGETS_MAX)
 		return err_set(err, -ENOSPC, "an instance has at most %d mounts", RECORD_TARGETS_MAX);
 	for (size_t i = 0; i < u->record.target_count; i++)
-		if (is_at_or_below(target, u->record.targets[i].target))
+		if (*u->record.targets[i].target && path_is_within(target, u->record.targets[i].target))
 			return err_set(err, -EBUSY,
 				       "%s is mounted at %s already; choose a directory outside it",
 				       u->record.targets[i].dataset, u->record.targets[i].target);

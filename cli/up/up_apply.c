@@ -17,6 +17,7 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 #include "common/message.h"
+#include "common/namespace/paths.h"
 
 #define NEXT     "next" /* directories in the run directory */
 #define PREVIOUS "previous"
@@ -387,12 +388,9 @@ static bool blocks_change(const struct apply *a, const struct record_target *t)
 	const struct record *plan = &a->next.record;
 	enum change change = change_of(a, t->dataset);
 
-	for (size_t i = 0; i < plan->target_count; i++) {
-		const char *rest = text_after(t->target, plan->targets[i].target);
-
-		if (rest && (!*rest || *rest == '/'))
+	for (size_t i = 0; i < plan->target_count; i++)
+		if (path_is_within(t->target, plan->targets[i].target))
 			return true;
-	}
 	return change != CHANGE_LIVE &&
 	       (change == CHANGE_DELETE || !t->version ||
 		!has_same_access(find_spec(&a->before, t->dataset), find_spec(&a->after, t->dataset)));
