@@ -264,9 +264,10 @@ static void read_done(struct cache_read *r, int status, const struct iovec *iov,
 
 	atomic_store(&op->done, true);
 	fuse_req_interrupt_func(op->req, NULL, NULL);
-	struct shm_node *node = s->no_open ? nodes_get(s->nodes, op->file->node_id) : NULL;
+	struct shm_node *node =
+		s->no_open && status == -ESTALE ? nodes_get(s->nodes, op->file->node_id) : NULL;
 	if (node)
-		node->flags |= !status ? SHM_NODE_PAGES : status == -ESTALE ? SHM_NODE_STALE : 0;
+		node->flags |= SHM_NODE_STALE;
 	if (!status) {
 		store_asked(op->file, r->offset, r->length);
 		for (int i = 0; i < iov_count; i++)
