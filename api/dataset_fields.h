@@ -262,7 +262,7 @@
 	X(WRITE_BANDWIDTH, "spec.write.bandwidth", QUANTITY, NULL, 1024, 8191 * FIELD_PI, NULL, ACTED,                             \
 	  "Maximum bytes per second that each node uploads, at least 1Ki. Not for Scratch or Cache.")                              \
 	X(WRITE_METADATA_LIMIT, "spec.write.metadataLimit", QUANTITY, NULL, 1, 8191 * FIELD_PI, NULL, ACTED,                       \
-	  "Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit.")               \
+	  "Maximum bytes of metadata on the masters; a file takes up to 700. It can only lower the built-in limit.")               \
 	X(WRITE_COMMIT_FILES, "spec.write.commitFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \
 	  "Glob patterns of files that are uploaded after all earlier files (default: common checkpoint and table formats).")      \
 	X(WRITE_STREAM_FILES, "spec.write.streamFiles", TEXTS, NULL, 0, 256, "glob", ACTED,                                        \

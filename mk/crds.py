@@ -315,12 +315,11 @@ def limits(field):
     if field.type in ("ENUM", "ENUMS"):
         return ("any of " if field.type == "ENUMS" else "") + ", ".join(f"`{word}`" for word in field.words.split("|"))
     if field.type in ("TEXTS", "MAPS"):
-        each = f", each {field.right()}" if field.right() else ""
-        return f"{field.min or ''}{' to ' if field.min else 'at most '}{field.max}{each}" if field.max else "a list"
+        return f"{field.min or 0} to {field.max} items" if field.max else "list"
     if field.type == "NUMBER" and field.state != "TOLD":
         return f"{field.min} to {field.max}"
-    words = {"BOOL": "`true`, `false`", "NUMBER": "a number", "TIME": "a time", "FREE": "a map of strings", "TEXT": "a string"}
-    return field.right() or words.get(field.type, "")
+    words = {"BOOL": "boolean", "NUMBER": "number", "TIME": "time", "FREE": "map", "DURATION": "duration", "QUANTITY": "size"}
+    return words.get(field.type, "string" if field.type == "TEXT" else field.right() or "")
 
 
 def page_lines(kind):
@@ -346,7 +345,7 @@ def page_lines(kind):
 PAGE = f"""# Field reference
 
 The objects of `{GROUP}/{VERSION}`, generated from `api/` by `make crds`. `larder up` accepts the same Datasets and
-CacheQuotas. The API server checks units, and refuses a bandwidth below 1Ki where that is the least. Larder checks the other ranges of sizes and durations.
+CacheQuotas. Write a size like `500Gi` or `2G`, and a duration like `30s` or `1h30m`. See also the [patterns](quick-start.md#paths-and-patterns).
 
 `kubectl get larder` lists all objects, and `kubectl explain dataset.spec` shows these descriptions. See also the
 [condition reasons](reasons.md)."""

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""docs_site.py BUILD: builds the manual as a site in BUILD/site, by MkDocs. A broken link or a page that the index lacks fails it.
+"""docs_site.py BUILD: builds the manual as a site in BUILD/site, by MkDocs. It fails for a broken link, a page that the index lacks,
+or too many words.
 
 The pages are written for the repository, so they are copied with its layout, together with the files that they link to. The sidebar
 is the list in docs/README.md.
@@ -15,9 +16,13 @@ from typing import Any
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 INDEX = "docs/README.md"
-INTERNALS = {"Overview": ["docs/internals.md", "CONTRIBUTING.md", "docs/architecture.md", "docs/testing.md", "bench/README.md"],
+INTERNALS = {"Overview": ["CONTRIBUTING.md", "docs/architecture.md", "docs/testing.md", "bench/README.md"],
              "Designs": ["docs/design/*.md"], "Stored formats": ["docs/formats/*.md"]}
-GUIDE_WORDS_MAX = 12_000
+DESIGN_FOLDERS = ("docs/design/", "docs/formats/")
+# Words as `wc -w` counts them. The first limit is for all other pages below docs/, including the generated ones.
+USER_WORDS_MAX = 45_000
+DESIGN_WORDS_MAX = 28_000
+REDIRECT = "Moved to "  # starts a page that stays only because a released program names its address
 LINK = re.compile(r"(!?)\[([^\]]*)\]\(([^\s:#)]+)(#[^\s)]*)?\)")
 CODE = re.compile(r"(^ *```.*?^ *```)", re.M | re.S)
 # No font, script or statistic is fetched from the network.
@@ -103,31 +108,42 @@ def copy_pages(source: pathlib.Path, pages: list[str], unsearched: list[str]) ->
             shutil.copyfile(ROOT / page, copy)
 
 
-def problems_of(parts: Sections) -> list[str]:
-    listed = {INDEX, *(page for part in parts.values() for page in pages_of(part))}
-    pages = (str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("docs/**/*.md")))
-    words = sum(len((ROOT / page).read_text(encoding="utf-8").split()) for page in pages_of(parts["Guide"]))
-    too_long = [f"the guide has {words} words, but may have {GUIDE_WORDS_MAX}; move a task to another part"] * (words > GUIDE_WORDS_MAX)
-    return [f"{INDEX} does not list {page}" for page in pages if page not in listed] + too_long
+def sizes_of(texts: dict[str, str]) -> list[tuple[str, int, int]]:
+    """The name, words and limit of both halves of the manual."""
+    words = {page: len(text.split()) for page, text in texts.items()}
+    design = sum(count for page, count in words.items() if page.startswith(DESIGN_FOLDERS))
+    return [("the user pages", sum(words.values()) - design, USER_WORDS_MAX), ("design and formats", design, DESIGN_WORDS_MAX)]
+
+
+def redirects_of(texts: dict[str, str]) -> list[str]:
+    return [page for page, text in texts.items() if text.startswith(REDIRECT)]
+
+
+def problems_of(parts: Sections, texts: dict[str, str]) -> list[str]:
+    listed = {INDEX, *redirects_of(texts), *(page for part in parts.values() for page in pages_of(part))}
+    return [f"{INDEX} does not list {page}" for page in texts if page not in listed] + [
+        f"{name} have {words} words, but may have {limit}; shorten a page" for name, words, limit in sizes_of(texts) if words > limit]
 
 
 def main() -> int:
     build, parts = pathlib.Path(sys.argv[1]), read_index()
-    if problems := problems_of(parts):
+    texts = {str(path.relative_to(ROOT)): path.read_text(encoding="utf-8") for path in sorted(ROOT.glob("docs/**/*.md"))}
+    if problems := problems_of(parts, texts):
         print(*problems, sep="\n", file=sys.stderr)
         return 1
     nav: list[Any] = [{"Home": [{"Larder": "README.md"}, {"All pages": INDEX}]}]
     nav += [{name: [{group: [{title: path} for title, path in pages.items()]} for group, pages in part.items()]}
             for name, part in parts.items()]
     shutil.rmtree(build / "site-source", ignore_errors=True)
-    copy_pages(build / "site-source", ["README.md", INDEX, *(page for part in parts.values() for page in pages_of(part))],
-               pages_of(parts["Internals"]))
+    copy_pages(build / "site-source", ["README.md", *texts, *(page for part in parts.values() for page in pages_of(part))],
+               pages_of(parts["Internals"]) + redirects_of(texts))
     (build / "mkdocs.yml").write_text(f"{CONFIG}nav: {json.dumps(nav)}\n", encoding="utf-8")
     done = subprocess.run([build / "docs-tools/bin/mkdocs", "build", "-f", build / "mkdocs.yml"], capture_output=True, text=True,
                           check=False)
     if done.returncode:
         print(done.stdout + done.stderr, file=sys.stderr)
     else:
+        print("docs:", "; ".join(f"{name} have {words} of {limit} words" for name, words, limit in sizes_of(texts)))
         print(f"docs: to read and search the site, run: python3 -m http.server -b 127.0.0.1 -d {build}/site")
     return done.returncode
 

@@ -555,7 +555,7 @@ def check_folders(files, found):
 
 
 SEMANTICS = "docs/semantics.md"
-INTERNAL_PAGES = ("docs/design/", "docs/formats/", "docs/internals.md", "docs/architecture.md", "docs/testing.md")
+INTERNAL_PAGES = ("docs/design/", "docs/formats/", "docs/architecture.md", "docs/testing.md")
 
 
 def anchor_of(heading: str) -> str:

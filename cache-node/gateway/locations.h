@@ -1,5 +1,5 @@
 /*
- * locations - the owners of an object's spans, as a listing with x-larder-locations shows them (docs/s3-api.md).
+ * locations - the owners of an object's spans, as a listing with x-larder-locations shows them (docs/guides/s3-gateway.md).
  */
 #ifndef CACHE_NODE_GATEWAY_LOCATIONS_H
 #define CACHE_NODE_GATEWAY_LOCATIONS_H

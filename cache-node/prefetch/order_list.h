@@ -1,5 +1,5 @@
 /*
- * order_list - the ioctl by which a job tells a mount what it will read (docs/guides/read-order.md), and its parser. Pure.
+ * order_list - the ioctl by which a job tells a mount what it will read (docs/jobs/train.md), and its parser. Pure.
  */
 #ifndef CACHE_NODE_PREFETCH_ORDER_LIST_H
 #define CACHE_NODE_PREFETCH_ORDER_LIST_H

@@ -63,7 +63,7 @@ static inline void profile_leave(struct profile_op *const *op)
  * 0, or -errno with a message. */
 MUST_CHECK int profile_start(uint64_t id, const char *dataset, uint32_t seconds, struct err *err);
 
-/* Ends it, and returns the list "datasets" of docs/guides/profile.md, which the caller owns. NULL: no such id, or no memory. */
+/* Ends it, and returns the list "datasets" of the JSON report, which the caller owns. NULL: no such id, or no memory. */
 MUST_CHECK cJSON *profile_collect(uint64_t id);
 
 #endif

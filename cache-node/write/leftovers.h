@@ -1,6 +1,6 @@
 /*
  * leftovers - finds and removes the temporary objects, incomplete directories and open uploads in the store of a writable
- * dataset (docs/guides/pending-writes.md). Threads and blocking are as in volume.h.
+ * dataset (docs/troubleshooting.md). Threads and blocking are as in volume.h.
  */
 #ifndef CACHE_NODE_WRITE_LEFTOVERS_H
 #define CACHE_NODE_WRITE_LEFTOVERS_H

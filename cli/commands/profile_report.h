@@ -1,5 +1,5 @@
 /*
- * profile_report - shows the JSON of docs/guides/profile.md to people.
+ * profile_report - shows the JSON of docs/guides/monitoring.md to people.
  */
 #ifndef CLI_COMMANDS_PROFILE_REPORT_H
 #define CLI_COMMANDS_PROFILE_REPORT_H

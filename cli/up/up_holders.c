@@ -1,5 +1,5 @@
 /*
- * What a mount lives on is held by the node, larder-mounter and larder-keeper (docs/survival.md). The node gives the other two
+ * What a mount lives on is held by the node, larder-mounter and larder-keeper (docs/semantics.md). The node gives the other two
  * what they lack, some time after they were started: whoever is to end one of the three asks here first.
  */
 #include <errno.h>

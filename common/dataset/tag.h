@@ -1,5 +1,5 @@
 /*
- * tag - the names that versions of a dataset can be given (docs/guides/tags.md). Pure.
+ * tag - the names that versions of a dataset can be given (docs/jobs/train.md). Pure.
  */
 #ifndef COMMON_DATASET_TAG_H
 #define COMMON_DATASET_TAG_H

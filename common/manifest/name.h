@@ -1,5 +1,5 @@
 /*
- * name - the paths that keys of stores are shown at, and back (docs/guides/sources.md, "Names"). Pure.
+ * name - the paths that keys of stores are shown at, and back (docs/formats/names.md). Pure.
  *
  * Most keys are paths. Components that no file system can hold get a mark at their end, "%~" and a letter:
  *

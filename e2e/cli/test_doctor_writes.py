@@ -79,7 +79,7 @@ def test_a_store_that_demands_virtual_hosts_is_recognized(folder):
 @pytest.mark.heavy
 @pytest.mark.parametrize("with_optional", [False, True])
 def test_the_permissions_of_the_manual_are_enough(folder, with_optional):
-    row = re.search(r"^\| Read and write \| (.*?)\|\n\|.*?\|(.*?);", (ROOT / "docs/stores/s3.md").read_text(), re.MULTILINE)
+    row = re.search(r"^\| Read and write \| (.*?)\|\n\|.*?\|(.*?);", (ROOT / "docs/stores.md").read_text(), re.MULTILINE)
     actions = [f"s3:{name}" for name in re.findall(r"(\w+)`", row[1] + row[2] * with_optional) if "Acl" not in name]  # MinIO has no ACLs
     policy = {"Version": "2012-10-17",
               "Statement": [{"Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::bucket", "arn:aws:s3:::bucket/data/*"]}]}

@@ -1,4 +1,4 @@
-"""Plain S3A logs in at the gateway with the token of a pod, as docs/guides/spark.md describes (make test SUITE=engines)."""
+"""Plain S3A logs in at the gateway with the token of a pod, as docs/jobs/query-tables.md describes (make test SUITE=engines)."""
 import concurrent.futures
 import contextlib
 import ctypes

@@ -1,4 +1,4 @@
-"""A symbolic link is an object with its target as the content, as in the store (docs/s3-api.md#reading)."""
+"""A symbolic link is an object with its target as the content, as in the store (docs/guides/s3-gateway.md)."""
 import os
 
 import pytest

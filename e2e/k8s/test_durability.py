@@ -524,7 +524,7 @@ def test_lost_masters_are_noticed_and_restored(cluster, store, space, folder):
     space.wait("datasets", "Ready", "--all")
     assert_unstored_files(space)
 
-    # Now everything goes but the nodes' disks, and comes back as docs/guides/kubernetes-backup.md says.
+    # Now everything goes but the nodes' disks, and comes back as docs/guides/masters.md says.
     space.kubectl("delete", "pods", "--all")
     helm(cluster, "uninstall", "--no-hooks", "--wait=hookOnly")
     for finalized, where in ("datasets", space), ("pods", cluster.home):

@@ -152,7 +152,7 @@ class TestStoppedUpgrade:
         assert pod_uids(cluster) == before and len(json.loads(helm(cluster, "history", "-ojson"))) == 1
 
         space.kubectl("delete", "pods", "--all")
-        guide = (ROOT / "docs/guides/kubernetes-upgrade.md").read_text().split("\n## Upgrade from a release before")[1]
+        guide = (ROOT / "docs/releases.md").read_text().split("\n## Upgrade from a release before")[1]
         for line in guide.split("```sh\n")[1].split("```")[0].splitlines():
             if line.startswith("kubectl"):
                 cluster.kubectl(*shlex.split(line)[1:])

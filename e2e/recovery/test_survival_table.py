@@ -1,4 +1,4 @@
-"""Does what each row of docs/survival.md says, and checks that what the row promises is true."""
+"""Kills each combination of a node's daemons, and stops each, and checks what docs/semantics.md promises for that."""
 
 import concurrent.futures
 import contextlib
@@ -16,33 +16,29 @@ import time
 
 import pytest
 
-from harness import NODE_UID, ROOT, Instance, leftovers, random_bytes, s3_dataset, wait_for
+from harness import NODE_UID, Instance, leftovers, random_bytes, s3_dataset, wait_for
 from test_mounter import FETCH, LIST, Client
 from test_survival import Readers, stop
 
 ROUNDS = int(os.environ.get("LARDER_SURVIVAL_ROUNDS", "1"))
 STOPPED_S = float(os.environ.get("LARDER_STOPPED_SECONDS", "1.5"))
 SEED = int(os.environ.get("SEED", "20261217"))
-LONGEST_S = 5 if ROUNDS == 1 else 10  # the page tells what a quiet machine needs; who dies again and again is started later
+LONGEST_S = 5 if ROUNDS == 1 else 10  # a daemon that dies again and again is restarted later
 GONE = (errno.ENOTCONN, errno.ECONNABORTED)
 MIB = 1 << 20
 WHO = ("worker", "supervisor", "mounter", "keeper")
 
 
-def table(heading):
-    """The rows below a heading, as lists of cells."""
-    text = (ROOT / "docs/survival.md").read_text().split(f"## {heading}")[1].split("\n## ")[0]
-    rows = [[cell.strip() for cell in line.strip("|").split("|")] for line in text.splitlines() if line.startswith("|")]
-    return rows[2:]
+def promise_for(killed):
+    """Who is killed, and what then becomes of the mounts, of open files and of calls."""
+    if {"supervisor", "mounter", "keeper"} <= set(killed):
+        return ", ".join(killed), "are recreated", "fail", "fail"
+    return ", ".join(killed), "stay", "keep working", "wait" if {"worker", "supervisor"} & set(killed) else "continue"
 
 
-KILLED, STOPPED = table("Killed"), table("Stopped")
-
-
-def test_the_tables_name_every_combination():
-    wanted = {frozenset(c) for n in range(1, 5) for c in itertools.combinations(WHO, n)}
-    assert {frozenset(row[0].split(", ")) for row in KILLED} == wanted and len(KILLED) == len(wanted)
-    assert [row[0] for row in STOPPED] == list(WHO)
+KILLED = [promise_for(killed) for count in range(1, len(WHO) + 1) for killed in itertools.combinations(WHO, count)]
+# Who is stopped, and what then becomes of reads by passthrough and of other calls.
+STOPPED = [(name, "continue", "wait" if name == "worker" else "continue") for name in WHO]
 
 
 def pid_of(instance, name):

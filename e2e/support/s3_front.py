@@ -13,7 +13,7 @@ from collections.abc import Callable
 from fake_clouds import answer
 from fake_store import FakeStore, Request
 
-MANUAL = pathlib.Path(__file__).parents[2] / "docs/stores/s3.md"
+MANUAL = pathlib.Path(__file__).parents[2] / "docs/stores.md"
 BUCKET_ACTIONS = {"list-type": "ListBucket", "versions": "ListBucketVersions", "versioning": "GetBucketVersioning",
                   "lifecycle": "GetLifecycleConfiguration", "object-lock": "GetBucketObjectLockConfiguration",
                   "delete": "DeleteObject", "uploads": "ListBucketMultipartUploads"}

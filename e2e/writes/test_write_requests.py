@@ -26,7 +26,7 @@ OPERATIONS = {
     "mkdir": lambda d: (d / "d").mkdir(),
     "rmdir": lambda d: (d / "d").rmdir(),
 }
-BUDGETS = {  # in that order; docs/guides/store-writes.md has the same table
+BUDGETS = {  # in that order; docs/stores.md has the same table
     "s3": [1, 2, 3, 2, 2, 0, 1, 2, 2],
     "data-lake": [1, 6, 4, 3, 7, 1, 1, 2, 3],
     "minio": [1, 2, 4, 2, 2, 0, 2, 2, 3],

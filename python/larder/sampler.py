@@ -1,4 +1,4 @@
-"""A PyTorch sampler that tells a Larder mount what the job will read next. See docs/guides/read-order.md.
+"""A PyTorch sampler that tells a Larder mount what the job will read next. See docs/jobs/train.md.
 
 The ioctl is described in docs/formats/read-order.md.
 """

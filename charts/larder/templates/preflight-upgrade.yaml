@@ -6,7 +6,7 @@
 {{- range concat $workloads ((lookup "apps/v1" "DaemonSet" $namespace "").items | default list) | compact }}
 {{- $labels := .metadata.labels | default dict }}{{ $version := get $labels "app.kubernetes.io/version" }}
 {{- if and (eq (get $labels "app.kubernetes.io/part-of") "larder") (regexMatch `^0\.[1-5]\.` $version) }}
-{{- fail (printf "%s runs Larder %s, which cannot be upgraded while it runs; stop Larder first, as docs/guides/kubernetes-upgrade.md says, or upgrade to 0.6.0 first"
+{{- fail (printf "%s runs Larder %s, which cannot be upgraded while it runs; stop Larder first, as docs/releases.md says, or upgrade to 0.6.0 first"
       .metadata.name $version) }}
 {{- end }}
 {{- end }}

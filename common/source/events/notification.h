@@ -1,5 +1,5 @@
 /*
- * notification - finds the changed keys in a store's event message (docs/guides/events.md). Pure.
+ * notification - finds the changed keys in a store's event message (docs/guides/dataset-kinds.md). Pure.
  *
  * It reads S3 notifications, also inside SNS or from EventBridge, Pub/Sub messages of Cloud Storage, and Event Grid events.
  * Messages may be late or out of order, so what they say about a key only serves to skip a change that is known already.

@@ -786,7 +786,7 @@ spec:
                         - rule: "(type(self) == int || self.endsWith('0') || self.endsWith('1') || self.endsWith('2') || self.endsWith('3') || self.endsWith('4') || self.endsWith('5') || self.endsWith('6') || self.endsWith('7') || self.endsWith('8') || self.endsWith('9') || self.endsWith('k') || self.endsWith('M') || self.endsWith('G') || self.endsWith('T') || self.endsWith('P') || self.endsWith('Ki') || self.endsWith('Mi') || self.endsWith('Gi') || self.endsWith('Ti') || self.endsWith('Pi')) && isQuantity(string(self)) && quantity(string(self)).compareTo(quantity('1Ki')) >= 0 && quantity(string(self)).compareTo(quantity('8191Pi')) <= 0"
                           message: must be from 1Ki to 8191Pi, as a number of bytes or with a unit like k, M, G, Ki, Mi or Gi
                     metadataLimit:
-                      description: Maximum bytes of metadata on the masters; a file takes about 600. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
+                      description: Maximum bytes of metadata on the masters; a file takes up to 700. It can only lower the built-in limit. It is an amount of bytes like 500Gi or 2G.
                       x-kubernetes-int-or-string: true
                       anyOf:
                         - type: integer
