@@ -1,5 +1,23 @@
 /*
  * Takes a snapshot: checks its cost, records an attempt, saves the files, and writes the index, with which the snapshot exists.
+ *
+ * Failures:
+ * - The job is killed or canceled: the index is written last, on the condition that it is absent. The attempt's record stays, so
+ *   list shows it. The next attempt copies its large files, and then deletes it. Older attempts are deleted first, so at most two
+ *   exist.
+ * - Two jobs take one name: each has its own attempt. One index wins, and the other job deletes its files.
+ * - The node of a job is lost during an upload: deleting the attempt also aborts the open multipart uploads below its random
+ *   prefix, if the credentials may list them.
+ * - A restore is killed: its record, which it renews each minute, expires after five. A repetition has the same id, and removes
+ *   it.
+ * - A request fails: only a missing object, another validator or a wrong checksum counts as damage. verify reports the rest as
+ *   unchecked, and stops reading after 16 timeouts in a row.
+ * - A deletion is interrupted: the index goes before the files, and the record last. Only directories that a record or index
+ *   names are deleted.
+ * - An object was changed: reads are conditional. Other bytes are accepted only if they have the index's checksum.
+ * - An index is archived, damaged or forbidden: it is listed as such, and never counts as absent, so nothing sweeps its files. An
+ *   outage fails the command.
+ * - A file is lost or unreachable: the job fails. It never omits a file.
  */
 #include <inttypes.h>
 #include <stdio.h>

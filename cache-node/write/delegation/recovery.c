@@ -1,6 +1,26 @@
 /*
  * The delegations that this node has only in its log: as a replica, or from a former worker. Once their holder must have stopped
  * using them, it refuses further records, and sends those that the masters lack.
+ *
+ * Failures:
+ * - The power is cut: the next worker restores torn blobs and sends the records. It returns the delegation only after its
+ *   replicas have had their turn, since either log's last record may be damaged.
+ * - The worker is killed: the next one sends the records and returns the delegation before it answers.
+ * - A push or a flush fails, or the log is full: the delegation ends, and the waiting calls go to the masters, with copies made
+ *   in the ordinary way.
+ * - The holder is silent: six seconds after the delegation began, each replica refuses further records, sends its own, and ends
+ *   it.
+ * - The holder comes back after that: its further records are late. If another node has taken the name of an open file, that file
+ *   fails with EIO.
+ * - No log can be reached: listings, changes and unknown names in those directories wait until --masters-wait, and at least 30 s,
+ *   have passed since the grant. larder lost names them. Older files stay readable, unless they were granted.
+ * - All logs are gone: those calls fail with EIO, and the placeholder counts as a lost file, until an administrator discards it.
+ * - The masters are restored: delegations are void, and their blobs become orphans. A backup lacks the records that were still
+ *   queued, so its pending commit files are not stored.
+ *
+ * A cancelled record changes no name, mode or content. It only ends the lease that it writes under, as if the writer had died,
+ * and its data becomes an orphan. The masters may not know such a blob, so a node collects none while its log has a delegation
+ * that is overdue or from a former worker.
  */
 #include <errno.h>
 #include <string.h>

@@ -1,6 +1,15 @@
 /*
  * Locks. The masters arbitrate them, and this node renews those of its handles. During a burst of requests for one file,
  * the masters delegate its locks to this node (docs/design/leases.md#delegated-locks).
+ *
+ * The end of such a delegation:
+ * - Another node asks for a lock, or tests one: the delegate gets a notice and returns its table. The other node waits for that,
+ *   also in a call that must not block.
+ * - An idle second, ten seconds in all, the last close, or over 48 locks: the delegate returns the table.
+ * - A recall, or a refusal: the next delegation needs twice the burst, so nodes that take turns stay with the masters.
+ * - The worker is killed: the next one returns the table.
+ * - The delegate is silent, or slow to publish its writes: after 5 seconds, other nodes take the file for locked. After 30 they
+ *   may take the locks, and those in the table become markers when it is returned.
  */
 #include <errno.h>
 #include <pthread.h>

@@ -2,6 +2,20 @@
  * The job of a Cache volume: reports which files were opened, and has the masters unlink the least recently used ones.
  *
  * A round ends when the data of those files is deleted, so that the next one does not evict for the same shortage again.
+ *
+ * A file of a Cache volume is whole or absent, also in these cases:
+ * - A writer is killed, or its write fails: the commit or the end of its lease unlinks the file. An empty file that is locked
+ *   stays.
+ * - The worker crashes just after a close: the handle stays in the session's memory until the lease has ended, so the next worker
+ *   ends that as closed.
+ * - A holder is unreachable, or lacks a blob: an open reads one byte of each blob first, and unlinks the file if that fails
+ *   (file/whole.c). It reads all of a remote file of up to 512 KiB, so that the program's read needs no second request.
+ * - A power cut has torn a blob: its header names the boot in which it was written. A worker verifies those of earlier boots at
+ *   its start, and until then at each open.
+ * - The writer's node has rebooted: a lease names its boot, and one of an earlier boot is never continued.
+ * - A node is lost: the node with the first name ends its leases and unlinks its files (staging/losses.c).
+ * - The masters are restored: files that had a lease go. Each holder unlinks those whose blobs it has deleted since, and keeps no
+ *   orphans.
  */
 #include <errno.h>
 

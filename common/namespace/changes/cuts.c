@@ -3,6 +3,11 @@
  *
  * A cut is one time in a scope. The first later modification of a file that was closed until then leaves that version in the path's
  * change, as an inode without a name, and it is uploaded before the path's present content.
+ *
+ * Rules:
+ * - Pending files that are deleted after the cut do not delay its deletions, and later overwrites wait for it.
+ * - Later files of over 1 MiB wait for its uploads, so that it gets the bandwidth, unless a caller waits for them.
+ * - Edits and temporary names are sealed like other files, or a busy log would wait forever for the newest checkpoint.
  */
 #include <errno.h>
 #include <string.h>

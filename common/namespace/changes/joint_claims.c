@@ -3,6 +3,14 @@
  *
  * One request claims all their changes, and clones what is to be sent. The claims are handed out one after the other, each when the
  * one before has succeeded. To all other code, a withheld claim is that of a slow node, and one that is given up has expired.
+ *
+ * Hazards:
+ * - A transaction begins between the claim of a lone database and its upload: the content then counts as superseded.
+ * - Only a delegation knows of the journal yet: an open file is not claimed while its directory is delegated. That is recalled,
+ *   and not granted for two seconds.
+ * - The order makes them wait for each other: a log follows the order of its database. In a cycle that is ignored too.
+ * - A busy log would make a huge database upload again and again: a log hurries its database only if it is hurried itself.
+ * - A cut seals an earlier version: it seals no log. The version of a database is given up if the store has a log.
  */
 #include <string.h>
 

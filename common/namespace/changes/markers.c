@@ -7,6 +7,14 @@
  * A directory that replaces another is marked in rounds. Each begins just before the first upload that disturbs what the store has,
  * and ends when the store has one version of the directory: that of a cut, or the present one. Meanwhile the marker names
  * a copy of what the store had before the round.
+ *
+ * If the job deletes a pending file that was to overwrite an object, it is probably deleting the whole version. Uploading the
+ * rest would leave the directory incomplete, so the round waits until a second after the last such deletion, for at most 30
+ * seconds. A round that finds a marker leaves the copy alone, since the directory may be a mixture by then.
+ *
+ * In another cluster the copy stands in for the directory. The first change below it waits until that cluster has taken the
+ * marker over, saved the half upload under a conflict name, copied the previous version back and removed the marker. A third
+ * cluster may be doing the same, so a listing of the copy counts only if the marker is still there afterwards.
  */
 #include <errno.h>
 #include <string.h>

@@ -3,6 +3,16 @@
  *
  * The commit that truncates a finished file saves its content as the base. Until the file is finished again, the planner sees the
  * base in its place, and a rollback restores the base. Finishing the file replaces the base, and releases it.
+ *
+ * What can happen to a base:
+ * - Its upload fails or is refused, or its holders are away: a failed change, which keeps its place. After a kill, the file is
+ *   the base again.
+ * - Its holders are gone: the same, and the usual rules for a loss apply after a kill. It is released once the file has been open
+ *   for ten minutes, so that a log does not hold up its scope for good.
+ * - Another client has replaced the object that it would be copied from: it is released, and the rewrite goes on.
+ * - Another client has taken its target: a conflict copy, as for a closed file.
+ * - Its file is deleted: it is released.
+ * - A writer needs its staging space: it is uploaded at once, or spilled if it cannot be.
  */
 #include <errno.h>
 

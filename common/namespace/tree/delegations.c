@@ -1,6 +1,62 @@
 /*
  * The masters' side of delegations (docs/design/delegation.md). While one is active, only its records change the names in its
  * directories and the inodes that it has made or been granted, so they apply here as they did on the holder.
+ *
+ * Hazards of delegated deletions and renames:
+ * - Another node still shows the name: the grant revokes the leases on these files and their names. A lookup or an open recalls
+ *   it.
+ * - A deletion overtakes a newer checkpoint: it is ordered by the arrival of its record, never by the grant.
+ * - A deletion arrives long after the checkpoint before it was lost: for the rules of a loss it counts from the holder's answer,
+ *   as an overwrite does.
+ * - A file takes a freed name, and so replaces an object: that is ordered like the close of an adopted file. Only a delegation
+ *   that commit files recall may free names, so one that has only the node's own directories leaves removals to the masters.
+ * - A file and a directory swap a name, or a directory is made again: the masters do that, since the old objects have to go
+ *   first.
+ * - A logged deletion is undone after a conflict or a loss, while the holder reuses the name: it stays pending until the
+ *   delegation ends.
+ * - A directory that the holder has removed gets a file back, or a conflict copy: the masters refuse that rmdir, and the
+ *   directory stays. No later record depends on it.
+ * - A private directory is opened: its mode waits for the placeholders below it.
+ * - Another node has the file open: the masters run the survey. The grant lists the nodes that it has to ask.
+ * - Imported entries are evicted: not those of a granted directory.
+ * - No log can be reached: the granted files wait, since they may have been deleted. Once all logs are gone they can be read
+ *   again, and those that were deleted or replaced last are back.
+ *
+ * Hazards of delegated PUTs:
+ * - A reader sees part of an object: the file gets its name only by the RENAME, whose record names the version that it publishes.
+ * - A directory above is renamed or hidden: the record names the granted directory, not the path from the root.
+ * - The record arrives after a takeover, and its directory has been renamed since: the masters refuse a late one if any directory
+ *   was renamed or removed since the grant. The PUT is still waiting, and names its key again.
+ * - The PUT replaces an object, has a condition, or is a commit file: the masters publish it, which ends the delegation. So do a
+ *   PUT that has to make a directory below a granted one, and any read through the gateway.
+ * - The store has an object that no listing has shown: the record keeps the PUT's right to replace it. A delegation ends before
+ *   the listing expires.
+ * - A tenant's limit is checked only when the file gets its name: a Dataset with size limits leaves all PUTs to the masters. A
+ *   node learns of the first limit within 30 s.
+ *
+ * Hazards of adopted files:
+ * - Another node shows an old size or content: the grant revokes the leases on the inode. A lookup, an open, a lock or a listing
+ *   of its directory recalls it.
+ * - An upload or an import changes it: it needs a pending change that is neither claimed nor due, which then waits for the
+ *   delegation. So a file that stays busy is uploaded between two delegations, when it would have been without them.
+ * - A deletion or an overwrite overtakes a logged close: the file has a placeholder, FILE/.. Those that wait for it count its
+ *   closes from the grant, while it waits for all that was closed until its record arrived.
+ * - A commit file and an overwrite each wait for the other if that was closed first, so no bound on the time is safe: a commit
+ *   file, a conditional PUT and the rename of a directory first recall the adopted files of their scopes. If those are overdue,
+ *   their closes count as earlier.
+ * - A cut needs the version of one moment: records seal none, and the first change after the delegation dissolves a cut that fell
+ *   into it. The file is then not adopted until the next cut has sealed it.
+ * - The holder has given itself a lease, stalls, and is taken over: the record names the version that it has seen. If the file
+ *   has changed, the lease begins suspended, so appends go to the new end.
+ * - No log can be reached: the file cannot be looked up or opened, so it is never read older. Its directory stays usable, and
+ *   lists its last known size.
+ * - Others keep asking for it: a recall within a second doubles the commits that the next grant needs, up to 1,024, and the pause
+ *   before it, from 250 ms up to 16 s.
+ * - A listing or the rename of a directory meets the files of many holders: it recalls all at once, and goes through during their
+ *   pause.
+ * - A lock is taken over while the lease is only in its holder's memory: a node flushes its logs before a handle takes its first
+ *   lock on a file that it writes.
+ * - A lock expires while all logs are away: its takeover waits for the delegation, as a read does, and then ends the lease.
  */
 #include <errno.h>
 #include <string.h>

@@ -1,5 +1,30 @@
 /*
  * Hands the pending changes that are due, and have nothing to wait for, to a node.
+ *
+ * Hazards between the namespace and the store:
+ * - A renamed file still reads from the object: the path waits until that file has moved. In a cycle, or if others would wait for
+ *   the close of that file, the object is first copied to a temporary name.
+ * - An unlinked file is still open: its object is copied aside, into blobs if it has up to 1 MiB or the store refuses the copy,
+ *   and they take at most half of the free staging space.
+ * - Someone else changed the object: the condition fails, and our file gets another name. That includes WriteThrough mounts,
+ *   because many programs ignore an error from close.
+ * - The reply to an upload was lost: objects carry a tag with dataset, path hash, last restore, inode, version and start time.
+ *   The next attempt first checks whether the object has that tag.
+ * - An upload arrives after its timeout, when its file is deleted: for an hour, the masters remember when the unanswered attempts
+ *   of a path began. An importer reads the tag of a new object there. If it is of such an attempt, the object is hidden and
+ *   deleted, once: a version that is restored keeps its tag. An upload that was answered counts too if one of its requests was
+ *   not, but only after its object is gone.
+ * - That upload replaced the object that extents refer to: it has the same bytes at those offsets, and becomes the file's object.
+ * - A file is deleted while the store works on its upload: RENEW says that the claim is obsolete but still held. The node stops
+ *   sending, and awaits the answer until the source's timeout.
+ * - The claiming node dies or stalls: claims expire after 30 seconds, and any node takes over work that is 10 seconds overdue.
+ * - A listing races with an upload or delete: an import carries the namespace's clock from before the listing, and skips what is
+ *   pending or newer.
+ * - Someone overwrites an S3 object with the same bytes: the ETag stays, so an import compares the store's times in whole
+ *   seconds, and gives the file the newer one. For Larder's own upload, the time is the Date of the response plus a second.
+ * - A backup is restored: only uploads of acknowledged data stay pending. A deletion cannot, since a newer object with the same
+ *   bytes has the same ETag. An open waits up to 30 seconds while Larder checks whether such an upload was finished after the
+ *   backup.
  */
 #include <errno.h>
 
