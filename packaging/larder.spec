@@ -19,9 +19,9 @@ Requires: ca-certificates, util-linux
 Requires(post): /usr/sbin/useradd
 
 %description
-Larder mounts S3, Google Cloud Storage, Azure, HDFS, web servers and
-directories as a file system, and caches their data on the disks and in the
-memory of one or many machines.
+Larder mounts S3, Google Cloud Storage, Azure, HDFS, Hugging Face repositories,
+OCI registries, web servers and directories as a file system, and caches their
+data on the disks and in the memory of one or many machines.
 
 %install
 cp -a "%{tree}/." "%{buildroot}"
