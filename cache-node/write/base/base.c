@@ -10,7 +10,6 @@
 #include "cache-node/write/direct.h"
 #include "common/base/mem.h"
 #include "common/dataset/stores.h"
-#include "common/namespace/id.h"
 #include "common/source/write/upload_window.h"
 
 #define BURST_GAP_NS (NS_PER_S / 4)
@@ -74,40 +73,6 @@ uint64_t random_id(void)
 	while (getrandom(&id, sizeof id, 0) != sizeof id || !id)
 		;
 	return id;
-}
-
-int id_set_add(struct id_set *s, uint64_t id)
-{
-	const size_t step = 256;
-	uint64_t *ids = s->count % step ? s->ids : mem_resize(s->ids, s->count + step, sizeof *ids);
-
-	if (!ids)
-		return -ENOMEM;
-	s->ids = ids;
-	ids[s->count++] = id;
-	return 0;
-}
-
-void id_set_sort(struct id_set *s)
-{
-	size_t kept = 0;
-
-	if (s->count)
-		qsort(s->ids, s->count, sizeof *s->ids, namespace_id_compare);
-	for (size_t i = 0; i < s->count; i++)
-		if (!kept || s->ids[i] != s->ids[kept - 1])
-			s->ids[kept++] = s->ids[i];
-	s->count = kept;
-}
-
-bool id_set_has(const struct id_set *s, uint64_t id)
-{
-	return s->count && bsearch(&id, s->ids, s->count, sizeof id, namespace_id_compare);
-}
-
-void cleanup_id_set(struct id_set *s)
-{
-	(void)mem_free(s->ids);
 }
 
 unsigned write_burst_add(struct write_burst *b)

@@ -15,6 +15,7 @@
 #include "cache-node/write/volume.h"
 #include "common/base/cancel.h"
 #include "common/base/clock.h"
+#include "common/base/id_set.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
 #include "common/namespace/extents.h"
@@ -72,12 +73,6 @@ struct volume_hooks {
 	int (*await_metadata)(struct wait *w, const NsRequest *refused);
 	/* As volumes_get(). */
 	int (*open_volume)(struct volumes *all, struct node_dataset *d, struct volume **ret, struct err *err);
-};
-
-/* Sorted namespace ids. */
-struct id_set {
-	uint64_t *ids; /* owned */
-	size_t count;
 };
 
 struct volumes {
@@ -178,14 +173,6 @@ struct volume *volumes_find(struct volumes *all, uint64_t id);
 /* Whether a dataset has an open volume. Takes all->lock. */
 bool volumes_has_open(struct volumes *all, uint64_t id);
 uint64_t random_id(void); /* not 0 */
-
-/* Adds to a set that is being built (0 or -ENOMEM); sorts it and drops duplicates; searches it. */
-MUST_CHECK int id_set_add(struct id_set *s, uint64_t id);
-void id_set_sort(struct id_set *s);
-bool id_set_has(const struct id_set *s, uint64_t id);
-
-/* For CLEANUP(id_set). */
-void cleanup_id_set(struct id_set *s);
 
 /* Events in quick succession. All zero at first. */
 struct write_burst {

@@ -11,6 +11,7 @@
 #include "common/base/quantity.h"
 #include "common/base/text.h"
 #include "common/base/timestamp.h"
+#include "common/namespace/paths.h"
 #include "common/source/rest/page.h"
 
 enum { ENTRIES_GROWTH = 64, SHOWN_BYTES = 120, KEY_BYTES = 320 };
@@ -130,11 +131,6 @@ static const char *annotation(const cJSON *descriptor, const char *name)
 	return json_string(json_member(json_at(descriptor, "annotations"), name));
 }
 
-static bool ends_with(const char *text, const char *end)
-{
-	return strlen(text) >= strlen(end) && strcmp(text + strlen(text) - strlen(end), end) == 0;
-}
-
 /* ORAS gives every file the media type of a tar layer, unless it is told another. Its title tells the two apart. */
 static bool is_tar(const cJSON *descriptor, const char *type)
 {
@@ -143,7 +139,7 @@ static bool is_tar(const cJSON *descriptor, const char *type)
 
 	if (strcmp(annotation(descriptor, "io.deis.oras.content.unpack"), "true") == 0)
 		return true;
-	return (ends_with(type, ".tar") || ends_with(type, "-tar")) &&
+	return (path_ends_with(type, ".tar") || path_ends_with(type, "-tar")) &&
 	       (is_model || !*annotation(descriptor, "org.opencontainers.image.title"));
 }
 
@@ -169,7 +165,7 @@ static int parse_layer(const cJSON *descriptor, int64_t created_ns, struct oci_l
 			       show(digest).text);
 	memcpy(ret->digest, digest, sizeof ret->digest);
 	if (strstr(type, "+gzip") || strstr(type, "+zstd") || strstr(type, ".tar.") ||
-	    ends_with(type, "+encrypted"))
+	    path_ends_with(type, "+encrypted"))
 		return err_set(
 			err, -ERR_UNSUPPORTED,
 			"the layer %s is compressed (%.70s), so it cannot be read in ranges; " OCI_HOW_TO_PUBLISH,
