@@ -334,11 +334,15 @@ int mounter_covered(struct mounter_client *c, const uint8_t *session, int64_t ti
 		    size_t *ret_len, struct err *err)
 {
 	CLEANUP(fd_close) int fd = -1;
-	int r = begin_soon(c, MOUNTER_COVERED, session, err);
+	int64_t until_ns = clock_mono_ns() + timeout_ns;
+	int r;
 
+	do /* one long wait would hold up the readers behind it in the queue */
+		r = begin_soon(c, MOUNTER_COVERED, session, err);
+	while (r && clock_mono_ns() < until_ns);
 	if (r)
 		return r;
-	c->deadline_ns = clock_mono_ns() + timeout_ns;
+	c->deadline_ns = until_ns;
 	r = finish(c, nothing, &fd, 1, err);
 	return r ? r : fd_read_all(fd, MOUNTER_COVERED_BYTES, ret, ret_len);
 }

@@ -57,7 +57,7 @@ struct mount_point {
 	bool busy;   /* being made or ended */
 	bool served; /* its session is told what changes, also while it is busy: an unmount may fail */
 	bool ended;  /* its mount is gone */
-	atomic_bool is_behind; /* session_switch() was busy */
+	atomic_bool is_behind; /* session_switch() is to be tried again */
 };
 
 /* A mount that was kept and cannot be served. It stays, so that no empty folder is seen, until another is published there. */
@@ -419,7 +419,7 @@ static int adopt_mapped(struct mounts *m, const struct kept_session *k, struct s
 	}
 	not_busy(m, TAKE(p));
 	/* The head may have moved just before the former worker died, and its change of version be half done. */
-	mounts_follow(m, d);
+	(void)mounts_follow(m, d, NULL);
 	return 0;
 }
 
@@ -680,7 +680,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	node_dataset_access_get(d, &access);
 	p->private_uid =
 		p->is_private && access.uid && !permit->ignores_owner ? access.uid : permit->private_uid;
-	mounts_follow(m, d); /* a pod that joins a mount must not begin with the version before */
+	(void)mounts_follow(m, d, NULL); /* a pod that joins a mount must not begin with the version before */
 	r = reserve(m, p, &version, err);
 	if (r)
 		return r < 0 ? r : permit->allows(permit->ctx, node_dataset_name(d), version, err);
@@ -696,7 +696,7 @@ int mounts_publish(struct mounts *m, struct node_dataset *d, const char *target,
 	log_write(LOG_INFO, "mounted", LOG_STR("dataset", node_dataset_name(d)), LOG_STR("target", target),
 		  LOG_INT("version", head->version), NULL);
 	/* The head may have moved between its choice and the list: follow what is the head now. */
-	mounts_follow(m, d);
+	(void)mounts_follow(m, d, NULL);
 	return 0;
 }
 
@@ -802,31 +802,50 @@ int mounts_unpublish(struct mounts *m, const char *target, bool lazy, struct err
 
 /* ---- telling them ---- */
 
-static void switch_point(struct mount_point *p, const struct catalog_head *head)
+static int switch_point(struct mount_point *p, const struct catalog_head *head, struct err *err)
 {
 	const struct vfs_version version = version_of(head);
-	struct err err = {0};
-	int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, &err);
+	int r = p->live ? 0 : node_dataset_need_listing(p->dataset, head->config, err);
 
-	if (!r)
-		r = session_switch(p->session, &version, &err);
-	bool was_behind = atomic_exchange(&p->is_behind, r == -EBUSY);
-	if (r == -EBUSY)
-		task_wake_at(&p->all->catch_up, clock_mono_ns() + CATCH_UP_NS);
-	if (r && !(r == -EBUSY && was_behind))
-		log_write(LOG_ERROR, "cannot switch a mount to the new version", LOG_STR("target", p->target),
-			  LOG_STR("error", err_words(&err, r)), NULL);
+	return r ? r : session_switch(p->session, &version, err);
 }
 
-static void show(struct mounts *m, const struct node_dataset *d, const struct catalog_head *head)
+static void note_switch(struct mount_point *p, int r, const struct err *why)
 {
+	bool is_behind = r == -EBUSY || r == -ETIMEDOUT;
+	bool was_behind = atomic_exchange(&p->is_behind, is_behind);
+
+	if (is_behind)
+		task_wake_at(&p->all->catch_up, clock_mono_ns() + CATCH_UP_NS);
+	if (r && !(is_behind && was_behind))
+		log_write(LOG_ERROR, "cannot switch a mount to the new version", LOG_STR("target", p->target),
+			  LOG_STR("error", err_words(why, r)), NULL);
+}
+
+/* The mounts share one mounter, so after a timeout the others do not wait for it. */
+static int show(struct mounts *m, const struct node_dataset *d, const struct catalog_head *head,
+		struct err *err)
+{
+	struct err why = {0};
+	int first = 0, r = 0;
+
 	(void)pthread_rwlock_rdlock(&m->lock);
 	list_for_each (l, &m->list) {
 		struct mount_point *p = LIST_ENTRY(l, struct mount_point, link);
-		if (p->served && p->dataset == d && !p->volume && !p->is_pinned)
-			switch_point(p, head);
+		if (!p->served || p->dataset != d || p->volume || p->is_pinned)
+			continue;
+		if (r != -ETIMEDOUT) {
+			why = (struct err){0};
+			r = switch_point(p, head, &why);
+		}
+		note_switch(p, r, &why);
+		if (p->is_behind && r && !first && !p->busy && !p->ended)
+			first = err_set(err, -EBUSY,
+					"version %llu exists, but %s cannot show it yet and keeps trying: %s",
+					(unsigned long long)head->version, p->target, err_words(&why, r));
 	}
 	(void)pthread_rwlock_unlock(&m->lock);
+	return first;
 }
 
 /* Returns a mount's reference to the dataset of the mount number @index among those that are behind, or NULL. */
@@ -851,21 +870,23 @@ static int64_t catch_up(void *ctx)
 	size_t count = 0;
 
 	for (struct node_dataset *d; (d = hold_behind(m, count)); count++) {
-		mounts_follow(m, d);
+		(void)mounts_follow(m, d, NULL);
 		(void)node_dataset_unmount(d);
 	}
 	return count ? clock_mono_ns() + CATCH_UP_NS : TASK_NEVER;
 }
 
-void mounts_follow(struct mounts *m, struct node_dataset *d)
+int mounts_follow(struct mounts *m, struct node_dataset *d, struct err *err)
 {
 	struct catalog_head head, then = {0};
+	int r = 0;
 
 	/* Two that follow at once may end in either order: the one that sees an older version than now shows again. */
 	while (node_dataset_head(d, &head, NULL) == 0 && head.version != then.version) {
-		show(m, d, &head);
+		r = show(m, d, &head, err);
 		then = head;
 	}
+	return r;
 }
 
 static void tell_all(struct mounts *m, const struct hash256 *object,

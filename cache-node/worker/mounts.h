@@ -74,8 +74,9 @@ void mounts_note_uses(struct mounts *m);
 /* Unmounts. -ENOENT: nothing of ours; -EBUSY unless @lazy. */
 MUST_CHECK int mounts_unpublish(struct mounts *m, const char *target, bool lazy, struct err *err);
 
-/* Moves the mounts of a dataset to the version that they shall show (node_dataset_head). */
-void mounts_follow(struct mounts *m, struct node_dataset *d);
+/* Moves the mounts of a dataset to the version that they shall show (node_dataset_head). 0, or -EBUSY with a message if one
+ * stays behind for now; it is tried again in the background. */
+int mounts_follow(struct mounts *m, struct node_dataset *d, struct err *err);
 
 /* An object was sealed. */
 void mounts_sealed(struct mounts *m, const struct hash256 *object);

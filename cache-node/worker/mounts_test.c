@@ -11,13 +11,12 @@ static void moved(void *ctx, struct node_dataset *d)
 {
 	struct fixture *f = ctx;
 
-	mounts_follow(f->mounts, d);
+	(void)mounts_follow(f->mounts, d, NULL);
 }
 
 static void start_mounts(struct fixture *f)
 {
-	struct mounts_config c = {
-		.control = &f->supervisor->control, .mounter = f->node->client, .features = SHM_NO_OPEN};
+	struct mounts_config c = {.control = &f->supervisor->control, .features = SHM_NO_OPEN};
 
 	assert_int_equal(mounts_new(&c, &f->mounts), 0);
 	f->node->moved = moved;

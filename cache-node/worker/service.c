@@ -643,7 +643,7 @@ static void run_job(struct rpc_task *t)
 		CLEANUP(datasets_unref) struct node_dataset *d = find(service_of(t), &name, &(struct err){});
 
 		if (d)
-			mounts_follow(service_of(t)->config.parts.mounts, d);
+			r = mounts_follow(service_of(t)->config.parts.mounts, d, &err);
 	}
 	rpc_finish(t->call, r, &err);
 }

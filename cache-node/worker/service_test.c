@@ -24,7 +24,7 @@ static int setup(void **state)
 
 	f->node = test_node_new_unattached();
 	f->supervisor = test_supervisor_new();
-	struct mounts_config m = {.control = &f->supervisor->control, .mounter = f->node->client};
+	struct mounts_config m = {.control = &f->supervisor->control};
 	assert_int_equal(mounts_new(&m, &f->mounts), 0);
 	test_datasets_start(f->node);
 	mounts_attach(f->mounts, f->node->datasets);

@@ -99,7 +99,7 @@ static void on_moved(void *ctx, struct node_dataset *d)
 	struct worker *w = ctx;
 	struct member *member = w->member;
 
-	mounts_follow(w->mounts, d);
+	(void)mounts_follow(w->mounts, d, NULL);
 	if (member)
 		member_has_news(member);
 }

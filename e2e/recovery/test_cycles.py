@@ -107,7 +107,7 @@ def test_a_version_that_comes_during_an_unmount_that_fails_is_shown(folder, inst
             unmounting = pool.submit(node.unmount)
             wait_for("the unmount to begin", lambda: len(instance.json("status")["mounts"]) == 1)
             (folder / "src/b").write_bytes(b"new")
-            instance.cli("sync", "one", check=0)
+            instance.cli("sync", "one")  # it reports the silent mounter if the unmount has failed by then
         assert unmounting.exception(60)
         wait_for("the new file", (node.target / "b").exists)
 

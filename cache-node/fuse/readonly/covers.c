@@ -4,11 +4,10 @@
  * node becomes the new file.
  */
 #include <errno.h>
-#include <stdlib.h>
-#include <string.h>
 
 #include "cache-node/fuse/readonly/internal.h"
 #include "common/base/clock.h"
+#include "common/base/id_set.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
@@ -16,8 +15,8 @@
 
 struct covers {
 	pthread_mutex_t lock; /* guards inos and asked_ns; no other is taken under it */
-	uint64_t *inos;       /* sorted */
-	_Atomic size_t count;
+	struct id_set inos;
+	atomic_bool has_any;
 	int64_t asked_ns; /* 0: never */
 };
 
@@ -35,37 +34,27 @@ void covers_free(struct session *s)
 	if (!s->covers)
 		return;
 	(void)pthread_mutex_destroy(&s->covers->lock);
-	(void)mem_free(s->covers->inos);
+	cleanup_id_set(&s->covers->inos);
 	s->covers = mem_free(s->covers);
-}
-
-static int compare(const void *a, const void *b)
-{
-	uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-
-	return (x > y) - (x < y);
 }
 
 /* Each of @paths ends with a NUL. */
 static int store(struct session *s, const char *paths, size_t len)
 {
-	size_t count = 0, start = 0;
+	CLEANUP(id_set) struct id_set inos = {0};
 
-	for (size_t i = 0; i < len; i++)
-		count += !paths[i] || paths[i] == '/';
-	uint64_t *inos = mem_calloc(count + 1, sizeof *inos);
-	if (!inos)
-		return -ENOMEM;
-	for (size_t i = 0, k = 0; i < len; i++) {
-		if (!paths[i] || paths[i] == '/')
-			inos[k++] = nodes_ino(s->nodes, paths + start, i - start);
+	for (size_t i = 0, start = 0; i < len; i++) {
+		if ((!paths[i] || paths[i] == '/') &&
+		    id_set_add(&inos, nodes_ino(s->nodes, paths + start, i - start)) != 0)
+			return -ENOMEM;
 		start = paths[i] ? start : i + 1;
 	}
-	qsort(inos, count, sizeof *inos, compare);
+	id_set_sort(&inos);
 	LOCK_GUARD(&s->covers->lock);
-	(void)mem_free(s->covers->inos);
+	cleanup_id_set(&s->covers->inos);
 	s->covers->inos = inos;
-	s->covers->count = count;
+	s->covers->has_any = inos.count != 0;
+	inos.ids = NULL;
 	return 0;
 }
 
@@ -89,14 +78,14 @@ int covers_refresh(struct session *s, int64_t age_ns, struct err *err)
 		return 0;
 	int r = mounter_covered(s->mounter, s->shm.h->session, age_ns ? NS_PER_S : PATIENCE_NS, &paths, &len,
 				err);
-	if (r == -EOPNOTSUPP || r == -ENOENT) /* a mounter of the previous release; or the mount is gone */
+	if (r == -EOPNOTSUPP) /* a mounter of the previous release */
 		return 0;
 	return r ? r : store(s, paths, len);
 }
 
 bool covers_any(const struct session *s)
 {
-	return s->covers->count != 0;
+	return s->covers->has_any;
 }
 
 bool covers_has(struct session *s, uint64_t ino)
@@ -104,7 +93,7 @@ bool covers_has(struct session *s, uint64_t ino)
 	if (!covers_any(s))
 		return false;
 	LOCK_GUARD(&s->covers->lock);
-	return bsearch(&ino, s->covers->inos, s->covers->count, sizeof ino, compare) != NULL;
+	return id_set_has(&s->covers->inos, ino);
 }
 
 bool covers_may_be_open(const struct session *s, const struct shm_node *node, enum vfs_type type)

@@ -22,7 +22,7 @@ DEFINE_CLEANUP(struct session *, session_free)
 
 /* Shows another version from here on: unchanged files keep their nodes, the kernel is told what changed, open files and
  * directory handles go on in theirs. 0, also when it is shown already; -EBUSY for now: too many versions are in use, or the mounter
- * does not answer; -errno. */
+ * cannot tell what is mounted inside; -ETIMEDOUT: it is silent; -errno. */
 MUST_CHECK int session_switch(struct session *s, const struct vfs_version *version, struct err *err);
 
 /* The object was sealed: files of it that are open in cached mode get a new node, so that new opens pass through. */

@@ -327,7 +327,8 @@ int session_switch(struct session *s, const struct vfs_version *version, struct 
 		return r;
 	r = covers_refresh(s, 0, &why);
 	if (r)
-		return err_set(err, -EBUSY, "cannot find the mounts inside it: %s", err_words(&why, r));
+		return err_set(err, r == -ETIMEDOUT ? r : -EBUSY, "cannot find the mounts inside it: %s",
+			       err_words(&why, r));
 	(void)pthread_rwlock_wrlock(&s->tree);
 	if (!is_shown(s, version))
 		r = switch_locked(s, version, &tree, err);
