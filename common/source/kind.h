@@ -83,7 +83,7 @@ struct source {
 	atomic_int deletes;                                /* enum delete_support */
 	atomic_int markers;                                /* enum marker_support */
 	_Atomic int64_t markers_after_ns;                  /* after a refused probe of that */
-	_Atomic int64_t versioning_after_ns; /* after a refusal to tell whether the bucket has versions */
+	_Atomic int64_t versioning_after_ns; /* until then, the bucket may have versions and is not asked */
 	atomic_bool knows_marker_modes;      /* whether markers keep their metadata */
 	atomic_bool has_versions;            /* a read or a deletion has named a version */
 	_Atomic int64_t prefixes_after_ns;   /* of source_probe_prefixes(); INT64_MAX once it has a result */

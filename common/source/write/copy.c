@@ -102,7 +102,8 @@ int source_copy(const struct source_writer *w, const char *key, const struct sou
 	return rc;
 }
 
-/* A move leaves no version under the old name. Versioning may be turned on at any time, so the bucket is asked for each move. */
+/* A move leaves no version under the old name. Versioning may be turned on at any time, so the bucket is asked before each move.
+ * Any other answer is kept for a while, since a copy is always safe. */
 static bool is_unversioned(const struct source_writer *w)
 {
 	struct source_past past;
@@ -112,9 +113,10 @@ static bool is_unversioned(const struct source_writer *w)
 	if (clock_mono_ns() < w->source->versioning_after_ns ||
 	    source_get_versioning(w, "", &past, NULL) != 0)
 		return false;
-	if (past.versioning == VERSIONING_UNKNOWN)
-		w->source->versioning_after_ns = clock_mono_ns() + PROBE_RETRY_NS;
-	return past.versioning == VERSIONING_OFF || past.versioning == VERSIONING_NEVER;
+	if (past.versioning == VERSIONING_OFF || past.versioning == VERSIONING_NEVER)
+		return true;
+	w->source->versioning_after_ns = clock_mono_ns() + PROBE_RETRY_NS;
+	return false;
 }
 
 /* A move keeps the metadata, so the original first gets the tag by which a lost reply is recognized. */
