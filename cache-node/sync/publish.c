@@ -9,14 +9,15 @@ struct review {
 	struct listing_changes *changes;
 };
 
-/* A commit of the Hub is atomic, so it never shows part of an upload. */
+/* A commit of the Hub and a push to a registry are atomic, so they never show part of an upload. */
 static int on_change(void *review, UNUSED enum manifest_change kind, const struct manifest_entry *old,
 		     const struct manifest_entry *new_)
 {
 	const struct review *r = review;
 	size_t source = new_ ? new_->source : old->source;
 
-	if (source < r->spec->source_count && r->spec->sources[source].kind != SOURCE_HF)
+	if (source < r->spec->source_count && r->spec->sources[source].kind != SOURCE_HF &&
+	    r->spec->sources[source].kind != SOURCE_OCI)
 		listing_changes_add(r->changes, old, new_, r->began_ns[source]);
 	return 0;
 }

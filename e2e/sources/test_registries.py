@@ -145,6 +145,17 @@ def test_docker_registry_serves_what_oras_has_pushed(instance, folder, login):
         assert files_of(root / "pinned") == files | packed
 
 
+def test_a_push_is_not_held_back_like_an_upload(registry, instance, folder):
+    registry.push("v1", registry.layer(b"1", "old"))
+    instance.start(document(f"{registry.host}/org/model:v1"))
+    registry.push("v1", registry.layer(b"2", "new"))
+    registry.log.clear()
+    (folder / "pinned").mkdir()
+    instance.cli("mount", "data", folder / "pinned", "--pin", check=0)
+    assert os.listdir(folder / "pinned") == ["new"]
+    assert [path for path, _ in registry.log].count("/v2/org/model/manifests/v1") == 2  # the HEAD and the GET of one sync
+
+
 @pytest.mark.heavy
 def test_transformers_loads_a_model_from_a_registry(instance, folder):
     def python(code, *words):
