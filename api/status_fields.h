@@ -112,6 +112,15 @@
 	  "Files that were unused for longer than cache.ttl.")                                                \
 	X(Dataset, "status.write.cache.lostFiles", NUMBER, NULL,                                              \
 	  "Files that were lost with their node, data or writer.")                                            \
+	X(Dataset, "status.nextSync", MAP, NULL,                                                              \
+	  "When the sources are listed next. An automatic sync runs only while the Dataset is in use.")       \
+	X(Dataset, "status.nextSync.reason", ENUM,                                                            \
+	  "Scheduled|StoreChanging|RequestBudget|Unchanged|ListingFailed|OnRequest",                          \
+	  "Why it is not sooner.")                                                                            \
+	X(Dataset, "status.nextSync.time", TIME, NULL,                                                        \
+	  "When it is due. A sync that changes nothing else in the status leaves this in the past.")          \
+	X(Dataset, "status.nextSync.withinSeconds", NUMBER, NULL,                                             \
+	  "The next sync is always due within this time.")                                                    \
 	X(Dataset, "status.sync", MAP, NULL,                                                                  \
 	  "Outcome of the last sync requested with the annotation larder.dev/sync-request.")                  \
 	X(Dataset, "status.sync.request", TEXT, NULL, "The annotation value that this outcome belongs to.")   \

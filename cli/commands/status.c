@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/sync_delays.h"
 #include "cli/commands.h"
 #include "cli/commands/job_text.h"
 #include "cli/commands/status_tasks.h"
@@ -201,13 +202,9 @@ static const char *following_text(const Larder__V1__DatasetStatus *d)
 static const char *delay_text(const Larder__V1__DatasetStatus *d)
 {
 	static const char *const texts[] = {
-		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__NO_DELAY] = "",
-		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__UPLOAD] =
-			"; the store is changing, and its changes show once it has been unchanged for 30s",
-		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__BUDGET] =
-			"; automatic syncs are limited to 360 requests an hour",
-		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__UNCHANGED] = "; the last syncs found no change",
-		[LARDER__V1__DATASET_STATUS__SYNC_DELAY__LISTING_FAILED] = "; the last listing failed",
+#define X(name, reason, text) [LARDER__V1__DATASET_STATUS__SYNC_DELAY__##name] = (text),
+		SYNC_DELAYS(X)
+#undef X
 	};
 
 	return (size_t)d->sync_delay < LENGTH(texts) ? texts[d->sync_delay] : "";

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "api/reasons.h"
+#include "api/sync_delays.h"
 #include "cli/kubectl/operation.h"
 #include "cli/output/cache_totals.h"
 #include "cli/output/terminal.h"
@@ -83,6 +84,30 @@ static void print_cache_totals(FILE *out, const cJSON *cache)
 			     .lost_files = json_number(cache, "lostFiles")});
 }
 
+/* By its bound, which stays true while the operator leaves the time alone. */
+static void print_next_sync(FILE *out, const cJSON *dataset)
+{
+	static const struct {
+		const char *reason, *text;
+	} delays[] = {
+#define X(name, reason, text) {reason, text},
+		SYNC_DELAYS(X)
+#undef X
+	};
+	const cJSON *next = json_at(dataset, "status.nextSync");
+	char within[16];
+
+	if (json_is(next, "reason", SYNC_ON_REQUEST))
+		term_line(out,
+			  "  spec.sync.interval is 0s, so only kubectl larder sync picks up later changes");
+	for (size_t i = 0; i < LENGTH(delays); i++)
+		if (json_is(next, "reason", delays[i].reason))
+			term_line(out, "  next sync within %s%s%s",
+				  human_seconds(json_number(next, "withinSeconds"), within),
+				  json_at(dataset, "spec.sync.interval") ? "" : " if it is in use",
+				  delays[i].text);
+}
+
 void report_dataset(FILE *out, const cJSON *dataset)
 {
 	const cJSON *status = json_at(dataset, "status");
@@ -110,6 +135,7 @@ void report_dataset(FILE *out, const cJSON *dataset)
 		term_line(out, "  %s came from the sources, %s from peers, %s from the cache", source, peer,
 			  local);
 	print_cache_totals(out, json_at(status, "write.cache"));
+	print_next_sync(out, dataset);
 	json_for_each (c, json_at(status, "conditions"))
 		print_condition(out, dataset, c);
 }

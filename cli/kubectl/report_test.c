@@ -31,6 +31,17 @@ static void a_dataset_has_figures_and_conditions(void **state)
 		"  Synced      False SourceDenied: a?[2J?b? (of an earlier spec)\n");
 }
 
+static void a_dataset_says_when_its_next_sync_is_due(void **state)
+{
+	assert_string_equal(reported(report_dataset,
+				     "{'metadata': {'namespace': 'v', 'name': 'd'}, 'status': {'nextSync': "
+				     "{'reason': 'Unchanged', 'withinSeconds': 240}}}"),
+			    "v/d: no version yet\n"
+			    "  next sync within 4m00s if it is in use; the last syncs found no change\n");
+	assert_non_null(strstr(reported(report_dataset, "{'status': {'nextSync': {'reason': 'OnRequest'}}}"),
+			       "only kubectl larder sync"));
+}
+
 static void a_cache_volume_shows_its_hits_and_evictions(void **state)
 {
 	assert_string_equal(
@@ -102,6 +113,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_dataset_has_figures_and_conditions),
+		cmocka_unit_test(a_dataset_says_when_its_next_sync_is_due),
 		cmocka_unit_test(a_cache_volume_shows_its_hits_and_evictions),
 		cmocka_unit_test(a_load_names_what_failed_with_status_and_key),
 		cmocka_unit_test(a_node_tells_what_is_wrong),

@@ -9,6 +9,7 @@
 #include "common/base/mem.h"
 #include "common/placement.h"
 #include "operator-shim/cluster/internal.h"
+#include "operator-shim/cluster/next_sync.h"
 
 /* What a node says, borrowed. */
 struct voice {
@@ -23,6 +24,7 @@ struct view {
 	bool is_listed;   /* the newest version is of the present sources */
 	bool is_outdated; /* the sources or the sync mode changed after the mounted version was listed */
 	struct voice sized, failed, unreached, unreadable, unmatched, warned, unloaded;
+	const Larder__V1__DatasetStatus *scheduled; /* see next_sync_choose() */
 	uint64_t cached_bytes, charged_bytes, listed, reports;
 	uint64_t placement, primary_bytes, unshared_bytes; /* see add_cached() */
 	size_t loaded;                                     /* nodes whose preload is complete */
@@ -94,6 +96,7 @@ static void hear(struct view *v, struct voice voice)
 		return; /* it may be of a former dataset of this name, whose versions had the same numbers */
 	if (v->version && s->version == v->version)
 		v->sized = voice;
+	v->scheduled = next_sync_choose(v->scheduled, s, clock_wall_ns());
 	add_cached(v, s);
 	v->charged_bytes += s->charged_bytes;
 	if (s->content_bytes && s->shown_version == v->version && v->holder_count < LENGTH(v->holders))
@@ -510,6 +513,7 @@ void health_tell(struct controller *c, struct work *w, struct status *s)
 		tell_sizes(s, &v, !json_at(w->object, "spec.sources"));
 		put_holders(s, &v);
 		tell_conditions(c, w, &v, s);
+		next_sync_report(s, v.scheduled);
 	} else {
 		work_again(w, NS_PER_S);
 	}

@@ -1449,6 +1449,28 @@ spec:
                           description: Files that were lost with their node, data or writer.
                           type: integer
                           format: int64
+                nextSync:
+                  description: When the sources are listed next. An automatic sync runs only while the Dataset is in use.
+                  type: object
+                  properties:
+                    reason:
+                      description: Why it is not sooner.
+                      type: string
+                      enum:
+                        - Scheduled
+                        - StoreChanging
+                        - RequestBudget
+                        - Unchanged
+                        - ListingFailed
+                        - OnRequest
+                    time:
+                      description: When it is due. A sync that changes nothing else in the status leaves this in the past.
+                      type: string
+                      format: date-time
+                    withinSeconds:
+                      description: The next sync is always due within this time.
+                      type: integer
+                      format: int64
                 sync:
                   description: Outcome of the last sync requested with the annotation larder.dev/sync-request.
                   type: object
