@@ -26,6 +26,11 @@ public class Jobs {
 
   @Test
   public void mapReduceGetsLocationsAndCommits() throws Exception {
+    countWords(conf);
+  }
+
+  /** Returns the job, which has succeeded. */
+  static Job countWords(Configuration conf) throws Exception {
     Job job = Job.getInstance(conf);
     job.setMapperClass(TokenCounterMapper.class);
     job.setReducerClass(IntSumReducer.class);
@@ -38,9 +43,11 @@ public class Jobs {
       String hosts = String.join(" ", split.getLocations());
       assertTrue(hosts, hosts.matches("[0-9.]+ n1[12]"));
     }
-    assertTrue(job.waitForCompletion(false));
+    boolean hasSucceeded = job.waitForCompletion(false);
+    assertTrue(job.getStatus().getFailureInfo(), hasSucceeded);
     byte[] counts = output.getFileSystem(conf).open(new Path(output, "part-r-00000")).readAllBytes();
     assertEquals("a\t4\nb\t2\n", new String(counts, UTF_8));
+    return job;
   }
 
   @Test

@@ -4,6 +4,7 @@ import hashlib
 import hmac
 import os
 import pathlib
+import shutil
 import subprocess
 import time
 import xml.etree.ElementTree
@@ -26,6 +27,8 @@ JUNIT = "org.junit.platform:junit-platform-console-standalone:6.1.3"
 HIVE = ("org.apache.hive:hive-exec:4.0.1", "org.apache.hive:hive-standalone-metastore-server:4.0.1", "-org.pentaho:*",
         "org.apache.hadoop:hadoop-hdfs:3.3.4", "org.apache.hadoop:hadoop-hdfs-client:3.3.4",
         "-org.apache.hadoop:hadoop-client-api", "-org.apache.hadoop:hadoop-client-runtime")
+# Left to itself, Maven takes Avro's older jackson-core, which Hadoop's jackson-databind cannot use.
+MINICLUSTER = ("org.apache.hadoop:hadoop-minicluster:3.5.0", "com.fasterxml.jackson.core:jackson-core:2.18.6")
 NIFI = ("org.apache.nifi:nifi-aws-processors:1.4.0", "org.apache.nifi:nifi-mock:1.4.0", "org.apache.nifi:nifi-api:1.4.0",
         "org.apache.nifi:nifi-ssl-context-service-api:1.4.0", "junit:junit:4.13.2", "javax.xml.bind:jaxb-api:2.3.1")
 OPENS = [f"--add-opens=java.base/java.{name}=ALL-UNNAMED"
@@ -57,11 +60,12 @@ def write_site(folder, endpoint, more, name="core-site.xml"):
 def java(jdk, folder, jars, sources, *arguments):
     """Compiles the files @sources and runs Java, from @jdk or else from the PATH. Returns the finished process."""
     search = f"{jdk}/bin:{os.environ['PATH']}" if jdk else os.environ["PATH"]
+    home = pathlib.Path(shutil.which("java", path=search)).resolve().parents[1]  # YARN starts its containers from there
     path = ":".join(map(str, [folder, *jars]))
     subprocess.run(["javac", *(f"-J{option}" for option in QUICK_JVM.split()), "-proc:none", "-nowarn", "-encoding", "UTF-8", "-cp", path,
                     "-d", folder, *(HERE / name for name in sources)], env={**os.environ, "PATH": search}, check=True)
     return subprocess.run(["java", *QUICK_JVM.split(), *OPENS, f"-Djava.io.tmpdir={folder}", "-cp", path, *arguments], cwd=folder,
-                          env={"PATH": search, "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true"},
+                          env={"PATH": search, "LANG": "C.UTF-8", "AWS_EC2_METADATA_DISABLED": "true", "JAVA_HOME": str(home)},
                           capture_output=True, text=True, timeout=1200, check=False)
 
 
@@ -104,6 +108,28 @@ def test_the_rename_contract_and_mapreduce(folder, version, mode):
         assert failed["RenameContract"].keys() <= failed["RenameContract$Plain"].keys() & NOT_FOR_S3A, failed
         flush(cluster.nodes[0])
         assert (cluster.bucket / "counts/part-r-00000").read_text() == "a\t4\nb\t2\n"
+
+
+def test_mapreduce_on_yarn(folder):
+    jars = [connector_jar(build_dir()), maven(JUNIT), class_path(*hadoop("3.5.0"), *MINICLUSTER)]
+    (work := folder / "java").mkdir()
+    with contextlib.ExitStack() as stack:
+        cluster = GatewayCluster(folder, stack, mode="WriteBack", quiet=True)
+        for name in ("one", "two"):
+            cluster.origin.put(f"words/{name}", b"a b\na\n")
+        write_site(work, cluster.nodes[0].s3.meta.endpoint_url, temporary_keys())
+        write_site(work, cluster.nodes[0].s3.meta.endpoint_url, {
+            **temporary_keys(), "yarn.app.mapreduce.am.staging-dir": work / "staging", "mapreduce.map.speculative": "false",
+            "yarn.nodemanager.disk-health-checker.enable": "false", "yarn.app.mapreduce.am.command-opts": QUICK_JVM,
+            "mapreduce.am.max-attempts": 1,
+            "mapred.child.java.opts": QUICK_JVM, "yarn.nodemanager.admin-env": "AWS_EC2_METADATA_DISABLED=true"},
+            "mapred-site.xml")
+        done = java(None, work, jars, ["Jobs.java", "OnYarn.java"], "OnYarn")
+        for log in sorted(work.glob("**/container_*/s*")):  # pytest shows them after a failure
+            print(log.relative_to(log.parents[1]), log.read_text()[-3000:])
+        assert printed(done, "containers: ") == ["2", "1"]
+        flush(cluster.nodes[0])
+        assert sorted(path.name for path in (cluster.bucket / "counts").iterdir()) == ["_SUCCESS", "part-r-00000"]
 
 
 def test_hive_reads_a_table_and_writes_another(store, instance, folder):
