@@ -88,7 +88,7 @@ suite-decoders: $(FUZZERS) ## the fuzz corpora reach 90% of each decoder, and fi
 suite-stores: build $(B)/common/source/write/write_test ## real servers and emulators of the stores, and a public S3 suite against the gateway
 	@$(INSTALL) $(STORE_PACKAGES)
 	@$(E2E) -m heavy e2e/sources e2e/gateway e2e/writes e2e/cli/test_doctor_writes.py e2e/s3suite \
-		--ignore=e2e/writes/test_write_old_kernel.py $(ARGS)
+		e2e/datasets/test_added_mounts.py --ignore=e2e/writes/test_write_old_kernel.py $(ARGS)
 
 suite-engines: build hadoop ## the connector with Hadoop, Spark, Hive and NiFi, and examples/ with real engines (15 GB)
 	@$(INSTALL) maven default-jre-headless

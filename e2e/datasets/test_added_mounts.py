@@ -1,15 +1,34 @@
 """`larder mount` gives a running instance further mounts, which follow the Dataset or keep one version."""
+import concurrent.futures
+import hashlib
+import json
 import os
 import random
+import signal
 import subprocess
+import threading
 
 import pytest
 
+import real_stores
+from fake_hub import client_environment
 from fake_store import FakeStore
-from harness import s3_dataset, wait_for
-from test_stores import dataset, start
+from harness import pids_of, s3_dataset, wait_for
+from test_stores import KEYS, dataset, s3_client, start
 
 SEED = int(os.environ.get("SEED", "1"))
+EPOCHS = """import hashlib, json, pathlib, sys, torch
+class Samples(torch.utils.data.Dataset):
+    def __init__(self):
+        self.paths = sorted(pathlib.Path(sys.argv[1]).glob("class-*/*"))
+    def __len__(self):
+        return len(self.paths)
+    def __getitem__(self, i):
+        return str(self.paths[i].relative_to(sys.argv[1])), hashlib.sha256(self.paths[i].read_bytes()).hexdigest()
+for _ in sys.stdin:
+    batches = torch.utils.data.DataLoader(Samples(), 8, shuffle=True, num_workers=2, multiprocessing_context="fork")
+    print(json.dumps({name: digest for batch in batches for name, digest in zip(*batch)}), flush=True)
+"""
 
 
 def contents(top):
@@ -111,3 +130,63 @@ def test_epochs_on_a_pinned_mount_of_a_versioned_bucket_read_the_same_samples(in
             wait_for("the mount that follows", lambda: contents(instance.mount) == now)
     finally:
         bucket.stop()
+
+
+@pytest.mark.heavy
+def test_a_data_loader_and_a_server_run_while_minio_changes(instance, folder):
+    print(f"SEED={SEED}")
+    rng, python, done = random.Random(SEED), client_environment() / "bin/python", threading.Event()
+    samples = {f"class-{i % 4}/{i}": rng.randbytes(5000) for i in range(200)}
+    now = samples | {"latest": b"step-0"}
+
+    def poll_latest():
+        seen = []
+        while not done.wait(0.05):
+            seen.append(int((instance.mount / "latest").read_text().removeprefix("step-")))
+        return seen
+
+    with real_stores.minio(folder, KEYS) as endpoint:
+        s3 = s3_client(endpoint)
+        s3.create_bucket(Bucket="bucket")
+        s3.put_bucket_versioning(Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+        for key, data in now.items():
+            s3.put_object(Bucket="bucket", Key=key, Body=data)
+        instance.start(dataset(endpoint)).cli("mount", "data", folder / "pinned", "--pin", check=0)
+        with (subprocess.Popen([python, "-c", EPOCHS, folder / "pinned"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as job,
+              concurrent.futures.ThreadPoolExecutor() as pool):
+            server = pool.submit(poll_latest)
+            try:
+                for epoch in range(1, 5):
+                    instance.cli("evict", "data", check=0)
+                    print(file=job.stdin, flush=True)
+                    for key in rng.sample(sorted(now.keys() - {"latest"}), 20):
+                        s3.delete_object(Bucket="bucket", Key=key)
+                        del now[key]
+                    changed = {key: rng.randbytes(rng.randrange(1, 9000)) for key in (*rng.sample(sorted(now), 20), f"class-0/new-{epoch}")}
+                    for key, data in (changed | {"latest": f"step-{10 ** epoch}".encode()}).items():
+                        s3.put_object(Bucket="bucket", Key=key, Body=data)
+                        now[key] = data
+                    assert json.loads(job.stdout.readline()) == {key: hashlib.sha256(data).hexdigest() for key, data in samples.items()}
+                    if epoch < 4:
+                        instance.cli("sync", "data", check=0)
+                wait_for("an automatic sync", lambda: (instance.mount / "class-0/new-4").exists(), 180)
+                assert contents(instance.mount) == now
+            finally:
+                done.set()
+            assert len(set(steps := server.result())) > 1 and steps == sorted(steps)
+
+
+@pytest.mark.slow
+def test_a_sync_fails_while_a_silent_mounter_keeps_the_mounts_on_their_version(store, instance, folder):
+    mounts = instance.start(s3_dataset(store.url)).mount, folder / "follows"
+    instance.cli("mount", "data", mounts[1], check=0)
+    (mounter,) = (pid for pid, words in pids_of(instance).items() if words.split()[0].endswith("larder-mounter"))
+    store.objects["b"] = b"2"
+    os.kill(mounter, signal.SIGSTOP)
+    try:
+        said = instance.cli("sync", "data", check=1).stderr
+        assert "version 2 exists" in said and "cannot show it yet" in said
+        assert [os.listdir(one) for one in mounts] == [["a"]] * 2
+    finally:
+        os.kill(mounter, signal.SIGCONT)
+    wait_for("both mounts to catch up", lambda: all(sorted(os.listdir(one)) == ["a", "b"] for one in mounts))
