@@ -110,6 +110,44 @@ def test_one_tensor_costs_at_most_32_times_its_size(origin, instance):
         assert fetched_in_the_end(origin, instance) <= 32 * 3 * MIB
 
 
+def read_archives(path, starts, length):
+    """As torch.distributed.checkpoint reads tensors: the end of each first."""
+    with open(path, "rb", 0) as f:
+        for start in starts:
+            os.pread(f.fileno(), 4096, start + length - 4096)
+            for at in range(start, start + length, MIB):
+                assert os.pread(f.fileno(), MIB, at) == bytes(MIB)
+
+
+def start_with_sparse_file(origin, instance, start, extra=""):
+    origin.put("blob", b"")
+    with open(origin.root / "bucket/blob", "wb") as f:
+        f.write(start)
+        f.truncate(2000 * MIB)
+    return instance.start(s3_dataset(origin.endpoint, extra=extra), ["--without", "hedging"]).mount / "blob"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_checkpoint_of_any_name_is_fetched_ahead_of_a_reader_that_fills_its_gaps(origin, instance, kind):
+    path = start_with_sparse_file(origin, instance, b"", KINDS[kind])
+    read_archives(path, [(part + layer * 24) * MIB for layer in range(3) for part in (0, 500, 1000)], 24 * MIB)
+    wait_for("the load", lambda: is_loading(instance))
+    assert fetched(origin) <= 4 * 9 * 24 * MIB
+
+
+def test_every_eighth_tensor_starts_no_load(origin, instance):
+    read_archives(start_with_sparse_file(origin, instance, b""), range(0, 380 * MIB, 48 * MIB), 6 * MIB)
+    assert not is_loading(instance)
+
+
+def test_a_model_is_recognized_without_its_suffix(origin, instance):
+    with open(start_with_sparse_file(origin, instance, (2).to_bytes(8, "little") + b'{"'), "rb", 0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        assert f.read(8)[0] == 2
+        os.pread(f.fileno(), 3 * MIB, 200 * MIB)
+        wait_for("the load", lambda: fetched(origin) >= 48 * MIB)
+
+
 def test_an_open_that_waits_fetches_all_shards(origin, instance, data):
     start(origin, instance, data, WAIT)[2].open("rb").close()
     if not instance.metric("larder_opens_total", mode="passthrough"):

@@ -362,6 +362,10 @@ static void shards_of_one_model_differ_only_in_their_number(void **state)
 	assert_false(weights_name_parse("pytorch_model/tokens.bin", &name));
 	assert_true(weights_name_parse("pytorch_model-1-of-99999999999999999999.bin", &name));
 	assert_int_equal(name.shards, 1);
+	assert_false(weights_name_same_model("train-1-of-2.arrow", "train-2-of-2.arrow"));
+	assert_true(weights_name_sniff((const uint8_t *)"\x10\1\0\0\0\0\0\0{\"a", 11, &name));
+	assert_true(weights_name_sniff((const uint8_t *)"GGUF\3\0\0\0\1\0", 10, &name));
+	assert_false(weights_name_sniff((const uint8_t *)"{\"name\":{\"a\":1}}", 16, &name));
 }
 
 int main(void)

@@ -243,6 +243,8 @@ static bool answer_serve(struct cache_object *o, struct cache_read *r, struct an
 		else if (!lends || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
 			good = piece_read(r, a->body, p, &at, &iov[i]) == 0;
 	}
+	if (good && !r->offset && a->count && !views[0].map)
+		weights_note_start(o, iov[0].iov_base, iov[0].iov_len);
 	if (good && own)
 		copy_checksums(r, a->body);
 	if (good)
@@ -567,16 +569,16 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now, 
 		o->probed_ns = now;
 	bool wasteful = (is_for_reader(r) || r->is_probe) && partial_reads_note(o, r, hit || was_probed);
 	bool is_filling = !expired && (!hit || !object_is_sealed(o));
-	bool loads_model = is_for_reader(r) && weights_note_read(o, r, was_here);
 	bool runs_library = !was_here && is_for_reader(r) && libraries_note_miss(o, r);
+	struct plan *plan = is_filling ? object_plan(o) : NULL;
+	if (plan)
+		tell_plan(o, r, wasteful);
+	bool loads_model = is_for_reader(r) && weights_note_read(o, r, was_here);
 	if (is_filling) {
 		if (!r->prefetch || workload_current)
 			o->workload = workload_claim();
 		if (o->workload)
 			c->datasets[o->dataset].last_workload = o->workload;
-		struct plan *plan = object_plan(o);
-		if (plan)
-			tell_plan(o, r, wasteful);
 		struct wait *w = plan && !hit ? wait_new(o, r, now) : NULL;
 		if (w)
 			wait_park(o, w);

@@ -61,8 +61,7 @@ static bool is_shuffled(const struct cache_object *o, const struct cache_read *r
 	       f->jumps.count % MISSES_PER_REPORT == 0;
 }
 
-/* Many threads that read a few columns of their own row groups look random together. */
-static bool is_columnar(const char *key)
+bool shuffled_rows_is_columnar(const char *key)
 {
 	const char *suffix = strrchr(key, '.');
 
@@ -72,7 +71,7 @@ static bool is_columnar(const char *key)
 bool shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit)
 {
 	return !r->until && sidecar_blocks(o->size) > JUMPS_MIN && is_shuffled(o, r, hit) &&
-	       !is_columnar(o->key);
+	       !shuffled_rows_is_columnar(o->key);
 }
 
 int64_t shuffled_rows_read_ns(const struct cache_object *o)

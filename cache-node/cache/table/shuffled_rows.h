@@ -15,6 +15,9 @@ MUST_CHECK int shuffled_rows_init(struct cache *c);
 /* Notes a reader's read of an object that is not sealed. True now and then during a shuffle. Under no lock. */
 bool shuffled_rows_note(struct cache_object *o, const struct cache_read *r, bool hit);
 
+/* Whether @key names a table. Threads that read a few columns of it look like a shuffle, or like the loader of a model. */
+bool shuffled_rows_is_columnar(const char *key);
+
 /* When such a read of @o was last noted (CLOCK_MONOTONIC); 0 if that is not known. */
 int64_t shuffled_rows_read_ns(const struct cache_object *o);
 

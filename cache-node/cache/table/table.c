@@ -9,6 +9,7 @@
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/state.h"
 #include "cache-node/cache/table/stripe.h"
+#include "cache-node/cache/table/weights.h"
 #include "common/base/bytes.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
@@ -180,7 +181,7 @@ static struct cache_object *object_free(struct cache_object *o)
 	(void)plan_free(o->plan);
 	(void)mem_free(o->segment_buckets);
 	(void)mem_free(o->spares);
-	(void)mem_free(o->weights);
+	weights_free(o->weights);
 	(void)mem_free(o->key);
 	(void)pthread_mutex_destroy(&o->file_lock);
 	(void)pthread_mutex_destroy(&o->lock);

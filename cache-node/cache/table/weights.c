@@ -2,7 +2,9 @@
 
 #include <string.h>
 
+#include "cache-node/cache/table/coverage.h"
 #include "cache-node/cache/table/object.h"
+#include "cache-node/cache/table/shuffled_rows.h"
 #include "cache-node/cache/table/weights_name.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
@@ -12,7 +14,10 @@
 /* Guarded by object.lock. The counters are those of struct weights_state. */
 struct weights {
 	struct weights_name name;
-	uint64_t read_bytes, offset;
+	bool is_recognized;
+	struct coverage *coverage; /* of any other file, from the first jump on */
+	uint64_t unproven_bytes;   /* read while its coverage had gaps */
+	uint64_t read_bytes, reported_bytes, offset;
 	uint32_t waits;
 	bool has_missed; /* since the last report */
 	int64_t muted_until_ns;
@@ -21,15 +26,29 @@ struct weights {
 
 void weights_watch(struct cache_object *o, const char *path)
 {
-	struct weights_name name;
-
-	if (o->size < FILE_BYTES_MIN || !weights_name_parse(path, &name))
+	if (o->size < FILE_BYTES_MIN || shuffled_rows_is_columnar(path))
 		return;
 	LOCK_GUARD(&o->lock);
 	if (o->weights || !(o->weights = mem_calloc(1, sizeof *o->weights + strlen(path) + 1)))
 		return;
-	o->weights->name = name;
+	o->weights->is_recognized = weights_name_parse(path, &o->weights->name);
 	memcpy(o->weights->path, path, strlen(path) + 1);
+}
+
+void weights_free(struct weights *w)
+{
+	if (w)
+		(void)mem_free(w->coverage);
+	(void)mem_free(w);
+}
+
+void weights_note_start(struct cache_object *o, const uint8_t *start, size_t length)
+{
+	if (o->size < FILE_BYTES_MIN)
+		return;
+	LOCK_GUARD(&o->lock);
+	if (o->weights && !o->weights->is_recognized)
+		o->weights->is_recognized = weights_name_sniff(start, length, &o->weights->name);
 }
 
 struct weights_state weights_state_of(struct cache_object *o)
@@ -46,6 +65,8 @@ struct weights_state weights_state_of(struct cache_object *o)
 	if (o->weights) {
 		s.path = o->weights->path;
 		s.read_bytes = o->weights->read_bytes;
+		s.is_recognized = o->weights->is_recognized;
+		s.reported_bytes = o->weights->reported_bytes;
 		s.offset = o->weights->offset;
 		s.waits = o->weights->waits;
 	}
@@ -59,27 +80,50 @@ void weights_mute(struct cache_object *o, int64_t until_ns)
 		o->weights->muted_until_ns = until_ns;
 }
 
-bool weights_note_read(struct cache_object *o, const struct cache_read *r, bool hit)
+/* How many bytes this read adds to what counts as the loading of tensors. */
+static uint64_t count_loaded(struct cache_object *o, const struct cache_read *r)
 {
 	struct weights *w = o->weights;
 
-	if (!w || r->until || r->offset < w->name.header_bytes || r->offset >= o->size - w->name.footer_bytes)
+	if (w->is_recognized)
+		return r->offset < w->name.header_bytes || r->offset >= o->size - w->name.footer_bytes
+			       ? 0
+			       : r->length;
+	bool is_jump = o->plan && !object_is_sealed(o) && plan_is_random(o->plan, r->offset, r->stream);
+	if (is_jump && !w->coverage)
+		w->coverage = coverage_new(o->size);
+	if (!w->coverage)
+		return 0;
+	coverage_note(w->coverage, r->offset, r->length, is_jump);
+	uint64_t bytes = w->unproven_bytes + r->length;
+	w->unproven_bytes = coverage_fills_gaps(w->coverage) ? 0 : bytes;
+	return bytes - w->unproven_bytes;
+}
+
+bool weights_note_read(struct cache_object *o, const struct cache_read *r, bool hit)
+{
+	struct weights *w = o->weights;
+	uint64_t bytes = w && !r->until ? count_loaded(o, r) : 0;
+
+	if (!bytes)
 		return false;
 	uint64_t before = w->read_bytes;
-	w->read_bytes += r->length;
+	w->read_bytes += bytes;
 	w->offset = r->offset;
 	w->has_missed |= !hit;
 	if (before / WEIGHTS_START_BYTES == w->read_bytes / WEIGHTS_START_BYTES || !w->has_missed)
 		return false;
 	w->has_missed = false;
+	w->reported_bytes = MAX(bytes, WEIGHTS_START_BYTES);
 	return !o->bypass && !object_is_sealed(o) && clock_mono_ns() >= w->muted_until_ns;
 }
 
 bool weights_note_wait(struct cache_object *o)
 {
-	if (o->weights)
-		o->weights->waits++;
-	return o->weights != NULL;
+	if (!o->weights || !o->weights->is_recognized)
+		return false;
+	o->weights->waits++;
+	return true;
 }
 
 void weights_note_passthrough(struct cache_object *o)

@@ -1,6 +1,7 @@
 /*
- * weights - watches the reads of a model's files, and detects when a program has begun to load tensors. Loaders read them in any
- * order, so read-ahead cannot follow; datasets/prefetch/model_load.c fetches the model instead.
+ * weights - watches the reads of large files, and detects when a program has begun to load tensors. Loaders read them in any
+ * order, so read-ahead cannot follow; datasets/prefetch/model_load.c fetches the model instead. In a file that is recognized by its
+ * name or first bytes, any read beyond the metadata counts. In another, reads count while they fill their gaps (coverage.h).
  *
  * Threads: any.
  */
@@ -11,8 +12,14 @@
 
 #define WEIGHTS_START_BYTES (UINT64_C(2) << 20) /* of tensors, from which on a file is being loaded */
 
-/* Starts to watch @o if it is large and @path names a weights file. Under no lock. */
+struct weights;
+
+/* Starts to watch @o if it is large. Under no lock. */
 void weights_watch(struct cache_object *o, const char *path);
+void weights_free(struct weights *w); /* NULL is fine */
+
+/* Shows it the first bytes of @o. Under no lock. */
+void weights_note_start(struct cache_object *o, const uint8_t *start, size_t length);
 
 /* What is known of a file. Its strings live as long as the object. */
 struct weights_state {
@@ -20,9 +27,11 @@ struct weights_state {
 	const char *path;              /* NULL: it is not watched */
 	uint64_t
 		read_bytes; /* that readers asked for, without metadata; a passed-through open counts as all of it */
-	uint64_t offset;  /* of the last such read */
-	uint32_t waits;   /* opens that have waited for all of it */
-	bool is_streamed; /* this node keeps no copy */
+	uint64_t reported_bytes; /* of those, which caused the last report */
+	bool is_recognized;      /* as a weights file */
+	uint64_t offset;         /* of the last such read */
+	uint32_t waits;          /* opens that have waited for all of it */
+	bool is_streamed;        /* this node keeps no copy */
 };
 
 /* Under no lock. */

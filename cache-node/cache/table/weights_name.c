@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "common/base/attr.h"
+#include "common/base/bytes.h"
 
 #define SEPARATOR "-of-"
 
@@ -39,6 +40,7 @@ bool weights_name_parse(const char *path, struct weights_name *ret)
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path,
 		   *extension = strrchr(name, '.');
 
+	*ret = (struct weights_name){.header_bytes = UINT64_C(2) << 20, .shards = 1};
 	for (size_t i = 0; extension && i < LENGTH(formats); i++) {
 		if (strcmp(extension, formats[i].extension) != 0 || !strstr(name, formats[i].stem))
 			continue;
@@ -51,10 +53,23 @@ bool weights_name_parse(const char *path, struct weights_name *ret)
 	return false;
 }
 
+bool weights_name_sniff(const uint8_t *start, size_t length, struct weights_name *ret)
+{
+	static constexpr uint64_t SAFETENSORS_HEADER_MAX = 100'000'000;
+
+	if (length < 10)
+		return false;
+	if (get_le64(start) <= SAFETENSORS_HEADER_MAX && memcmp(start + 8, "{\"", 2) == 0)
+		return weights_name_parse(".safetensors", ret);
+	return memcmp(start, "GGUF", 4) == 0 && weights_name_parse(".gguf", ret);
+}
+
 bool weights_name_same_model(const char *a, const char *b)
 {
 	struct weights_name x, y;
 
+	if (strcmp(a, b) == 0)
+		return true;
 	return weights_name_parse(a, &x) && weights_name_parse(b, &y) && x.number_at == y.number_at &&
 	       memcmp(a, b, x.number_at) == 0 && strcmp(a + x.number_end, b + y.number_end) == 0;
 }

@@ -1,5 +1,5 @@
 /*
- * weights_name - recognizes the files of a model's weights, and the shards that belong together, by their paths. Pure.
+ * weights_name - recognizes the files of a model's weights, and the shards that belong together, by their paths or first bytes. Pure.
  */
 #ifndef CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
 #define CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
@@ -16,10 +16,13 @@ struct weights_name {
 	size_t number_at, number_end; /* where N is in the path; both 0 without it */
 };
 
-/* False if @path is not that of a weights file. */
+/* False if @path is not that of a weights file. *@ret then describes a single file. */
 bool weights_name_parse(const char *path, struct weights_name *ret);
 
-/* Whether both are weights files, and their paths differ at most in the number of the shard. */
+/* The same by the first bytes of a file, whatever its name. Sets *@ret only if it returns true. */
+bool weights_name_sniff(const uint8_t *start, size_t length, struct weights_name *ret);
+
+/* Whether the paths are equal, or those of weights files that differ only in the number of the shard. */
 bool weights_name_same_model(const char *a, const char *b);
 
 #endif

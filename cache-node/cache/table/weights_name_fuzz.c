@@ -15,6 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	CLEANUP(free_str) char *path = mem_strndup((const char *)data, size);
 	struct weights_name name;
 
+	CHECK(!weights_name_sniff(data, size, &name) || name.shards == 1);
 	if (!path || !weights_name_parse(path, &name))
 		return 0;
 	CHECK(name.shards && name.shards <= WEIGHTS_SHARDS_MAX && name.number_at <= name.number_end &&

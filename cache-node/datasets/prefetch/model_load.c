@@ -18,11 +18,12 @@
 #include "common/base/meminfo.h"
 
 #define SIBLINGS_AFTER_BYTES (UINT64_C(16) << 20) /* read, before other shards are fetched */
+#define UNRECOGNIZED_DIVISOR 12u /* of the credit: such a file gets twice what was read of it */
 #define PULLS_MAX            (PLAN_URGENT_BYTES / CACHE_STRIPE_BYTES)
 #define POLL_NS              (10 * NS_PER_MS)
 
 struct loading_models {
-	const char *paths[4]; /* a path of each model that is being loaded, borrowed; or NULL */
+	const char *paths[16]; /* a path of each model that is being loaded, borrowed; or NULL */
 };
 
 const struct dataset_part model_load_part = {.size = sizeof(struct loading_models)};
@@ -207,7 +208,9 @@ static void follow_readers(struct model_load *m)
 		s->is_read = true;
 		m->is_awaited |= has_waited;
 		m->read_bytes += bytes;
-		prefetcher_earn(&m->prefetcher, has_waited ? now.file.size : bytes);
+		prefetcher_earn(&m->prefetcher, has_waited          ? now.file.size
+						: now.is_recognized ? bytes
+								    : bytes / UNRECOGNIZED_DIVISOR);
 		m->read_ns = clock_mono_ns();
 	}
 }
@@ -310,11 +313,10 @@ static struct model_load *model_load_new(struct node_dataset *d, const char *pat
 {
 	struct weights_name name;
 
+	(void)weights_name_parse(path, &name);
 	LOCK_GUARD(&d->lock);
 	const char **slot = find_slot(d, path);
-	struct model_load *m = slot && weights_name_parse(path, &name)
-				       ? mem_calloc(1, sizeof *m + name.shards * sizeof *m->shards)
-				       : NULL;
+	struct model_load *m = slot ? mem_calloc(1, sizeof *m + name.shards * sizeof *m->shards) : NULL;
 	if (!m)
 		return NULL;
 	m->dataset = d;
@@ -339,7 +341,7 @@ void model_load_start(struct node_dataset *d, struct cache_object *o)
 	bool is_trusted = state.waits || state.read_bytes >= state.file.size / 2 ||
 			  prefetcher_is_trusted(&m->prefetcher, o, state.read_bytes);
 	/* Only what caused this report earns credit: an earlier load may have spent the rest. */
-	state.read_bytes -= MIN(state.read_bytes, WEIGHTS_START_BYTES);
+	state.read_bytes -= MIN(state.read_bytes, MAX(state.reported_bytes, WEIGHTS_START_BYTES));
 	state.waits = 0;
 	m->shards[m->count++] = (struct shard){.object = cache_ref(o), .state = state};
 	m->bytes = state.file.size * m->name.shards;
