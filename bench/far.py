@@ -24,8 +24,8 @@ DELAY_MS, CONNECTION_RATE, LINK_RATE = 40, 80_000_000, 1_250_000_000
 SLOWDOWN = 5
 SLICE_MS = 2  # the steps in which the store keeps its rates are slowed too, or its wake-ups would fill the CPUs
 LARGE_NODE = ("--cpus", "32")
-CONDA_PACKAGES = ("pytorch-cpu=2.14.1", "transformers", "pip")
-PIP_PACKAGES = ("runai-model-streamer==0.18.0", "runai-model-streamer-s3==0.18.0")
+CONDA_PACKAGES = ("pytorch-cpu=2.14.1", "transformers", "pillow", "pip")
+PIP_PACKAGES = ("runai-model-streamer==0.19.0", "runai-model-streamer-s3==0.19.0")
 Client = Callable[..., tuple[float, int]]
 
 
@@ -96,7 +96,7 @@ def model_load(ctx: Context) -> Figure:
             return load("pretrained", larder.mount)
 
     with store(ctx, SLOWDOWN, {}) as (origin, bucket), clients(origin) as run:
-        run("save", bucket)
+        run("save", bucket, 6)
         expected = run("pretrained", bucket)[1]
         urls = [f"s3://{programs.BUCKET}/{path.name}" for path in sorted(bucket.glob("*.safetensors"))]
         os.sync()
@@ -105,5 +105,5 @@ def model_load(ctx: Context) -> Figure:
 
 
 def register(row: Register) -> None:
-    row("far-model", f"cold `from_pretrained` of 700 MiB, far store slowed {SLOWDOWN} times", "Run:ai streamer from the store", 0.55, 1)(
+    row("far-model", f"cold `from_pretrained` of 700 MiB, far store slowed {SLOWDOWN} times", "Run:ai streamer from the store", 1, 1.3)(
         model_load)

@@ -294,7 +294,7 @@ metadata: {{name: bench}}
 spec:
   sources:
     - mountPath: /
-      s3: {{bucket: {bucket}, endpoint: "{url}", region: us-east-1}}
+      {source}
       {access}
 {more}"""
 SECRET = """---
@@ -308,8 +308,8 @@ stringData: {{AWS_ACCESS_KEY_ID: {key}, AWS_SECRET_ACCESS_KEY: {secret}}}
 class Larder:
     """One `larder up` with shipped defaults and a state folder of its own, so every one begins with an empty cache."""
 
-    def __init__(self, ctx, store, *options, spec=""):
-        """@options of `larder up`, @spec: lines of the dataset's, both beside what every one has."""
+    def __init__(self, ctx, store, *options, spec="", source=""):
+        """@options of `larder up`, @spec: lines of the dataset's, both beside what every one has. @source replaces the bucket."""
         ctx.instances += 1
         self.options = options
         self.ctx = ctx
@@ -319,7 +319,8 @@ class Larder:
         self.mount.mkdir(parents=True)
         self.file = self.folder / "dataset.yaml"
         access = "secretRef: {name: bench}" if store.keys else "anonymous: true"
-        text = DATASET.format(bucket=BUCKET, url=store.url, access=access, more=spec)
+        source = source or f's3: {{bucket: {BUCKET}, endpoint: "{store.url}", region: us-east-1}}'
+        text = DATASET.format(source=source, access=access, more=spec)
         if store.keys:
             text += SECRET.format(key=store.keys[0], secret=store.keys[1])
         self.file.write_text(text, encoding="utf-8")
@@ -410,8 +411,9 @@ class Peer:
     starts_s = 30  # at most
 
     def __init__(self, ctx, store):
+        ctx.instances += 1
         self.ctx, self.store = ctx, store
-        self.folder = ctx.work / f"peer-{self.name}"
+        self.folder = ctx.work / f"peer-{self.name}-{ctx.instances}"
         self.mount, self.cache = self.folder / "mount", self.folder / "cache"
         self.process = None  # that mounts
         self.others = []  # that it needs, in the order in which they were started

@@ -7,11 +7,13 @@ import far
 import fast_writes
 import gateway
 import hots
+import jobs
 import kv_blocks
 import machine
 import patterns
 import peers
 import programs
+import registry
 import restores
 import versus
 from context import COLD, GIB, byte_rate
@@ -56,6 +58,8 @@ def s3_4k(ctx):
 fast_writes.register(row)
 kv_blocks.register(row)
 far.register(row)
+jobs.register(row)
+registry.register(row)
 versus.register(row)
 restores.register(row)
 default_costs.register(row)

@@ -22,7 +22,8 @@ import rows
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
-DEFAULT_ROWS = ["hot-seq", "versus-*", "copies-*", "far-model", "s3-4k", "s3-put", "kv-hits", "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
+DEFAULT_ROWS = ["job-*", "registry-*", "hot-seq", "versus-*", "copies-*", "far-model", "s3-4k", "s3-put", "kv-hits",
+                "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
 
 
 def is_selected(row, names):
@@ -61,7 +62,7 @@ def run_row(ctx, row, verbose):
     done.seconds = time.monotonic() - start
     done.cpu, done.load, done.steal = ctx.take_costs()
     done.peaks = ctx.watch.take_peaks()
-    if not row.name.startswith("far-"):  # these have the buffers of a large node
+    if row.name != "far-model":  # that has the buffers of a large node
         ctx.peak_node = max(ctx.peak_node, done.peaks.get("larder-node", 0))
     return done
 
@@ -74,10 +75,10 @@ def say(done):
 
 
 def record(ctx, done, note):
-    """Writes the results after each row, so that an interrupted run keeps what it has measured. Those of other releases go."""
+    """Writes the results after each row, so that an interrupted run keeps what it has measured."""
     titles = {row.name: row.title for row in rows.ROWS}
     result = report.result_of(ctx, ROOT, done, titles, note)
-    kept = {name: old for name, old in recorded.read().items() if old.release == result.release and name in titles}
+    kept = {name: old for name, old in recorded.read().items() if name in titles}
     recorded.write(kept | {result.row: result})
     page.main()
 

@@ -52,6 +52,20 @@ WRITES = Workload("shared", workloads.fill_shared, (
     workloads.write_checkpoint), ("writable",))
 
 
+@contextlib.contextmanager
+def relay(ctx: Context, port: int, delay_ms: int) -> Iterator[Any]:
+    """The server on that port of loopback, that far away."""
+    counter = ctx.work / f"requests-{port}"
+    counter.write_bytes(bytes(8))
+    with socket.create_server(("127.0.0.1", 0), backlog=1024) as listener:
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        process = subprocess.Popen([ctx.build / "bench/larder-relay", str(port), str(delay_ms), counter], stdin=listener.fileno())
+    try:
+        yield types.SimpleNamespace(url=url, keys=None, requests=lambda: int.from_bytes(counter.read_bytes(), sys.byteorder))
+    finally:
+        programs.end(process)
+
+
 class Store:
     """MinIO in memory, with the files of one workload as plain objects, and in a volume of JuiceFS."""
 
@@ -97,17 +111,8 @@ class Store:
     @contextlib.contextmanager
     def relayed(self) -> Iterator[Any]:
         """The store behind a new relay, which delays and counts the requests."""
-        counter = self.folder / "requests"
-        counter.write_bytes(bytes(8))
-        with socket.create_server(("127.0.0.1", 0), backlog=1024) as listener:
-            url = f"http://127.0.0.1:{listener.getsockname()[1]}"
-            relay = subprocess.Popen([self.ctx.build / "bench/larder-relay", str(self.port), str(DELAY_MS), counter],
-                                     stdin=listener.fileno())
-        try:
-            yield types.SimpleNamespace(url=url, keys=programs.KEYS, metadata=self.metadata,
-                                        requests=lambda: int.from_bytes(counter.read_bytes(), sys.byteorder))
-        finally:
-            programs.end(relay)
+        with relay(self.ctx, self.port, DELAY_MS) as far:
+            yield types.SimpleNamespace(url=far.url, keys=programs.KEYS, metadata=self.metadata, requests=far.requests)
 
     def await_stored(self, mount: Any, paths: Iterable[pathlib.Path]) -> None:
         if isinstance(mount, programs.Larder):
@@ -157,10 +162,14 @@ def measure(ctx: Context, work: Workload) -> dict[str, list[Results]]:
 
 
 def beside(work: Workload, key: str, unit: str, side: str, peer: str | None, ctx: Context) -> Figure:
-    """The ratio to @peer, or to the best tool. The baseline names that first, and then all others."""
     if peer:
         other_mounts.require(peer)
-    values = {name: [one[key] for one in results] for name, results in measure(ctx, work).items() if all(key in one for one in results)}
+    return compare(measure(ctx, work), key, unit, side, peer)
+
+
+def compare(measured: dict[str, list[Results]], key: str, unit: str, side: str, peer: str | None) -> Figure:
+    """The ratio to @peer, or to the best tool. The baseline names that first, and then all others."""
+    values = {name: [one[key] for one in results] for name, results in measured.items() if all(key in one for one in results)}
     medians = {name: statistics.median(each) for name, each in values.items()}
     others = sorted((name for name in values if name not in SPECS), key=medians.__getitem__, reverse=unit.endswith("/s"))
     others.sort(key=lambda name: name != peer)
