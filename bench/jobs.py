@@ -53,7 +53,7 @@ def filled_for_peers(ctx: Context, bucket: pathlib.Path, url: str) -> Iterator[A
                 with (other_mounts.JuiceFS(ctx, types.SimpleNamespace(url=near.url, metadata=store.metadata)) as juicefs,
                       concurrent.futures.ThreadPoolExecutor(8) as pool):
                     shutil.copytree(bucket, juicefs.mount, dirs_exist_ok=True,
-                                    copy_function=lambda *paths: pool.submit(shutil.copyfile, *paths))
+                                    copy_function=lambda source, target: pool.submit(shutil.copyfile, source, target))
             finally:
                 near.stop()
         os.sync()

@@ -243,7 +243,7 @@ static bool answer_serve(struct cache_object *o, struct cache_read *r, struct an
 		else if (!lends || view_begin(a->body, p->offset, p->length, &views[i], &iov[i]))
 			good = piece_read(r, a->body, p, &at, &iov[i]) == 0;
 	}
-	if (good && !r->offset && a->count && !views[0].map)
+	if (good && !r->offset && a->count > 0 && !views[0].map)
 		weights_note_start(o, iov[0].iov_base, iov[0].iov_len);
 	if (good && own)
 		copy_checksums(r, a->body);

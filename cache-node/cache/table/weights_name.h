@@ -1,5 +1,5 @@
 /*
- * weights_name - recognizes the files of a model's weights, and the shards that belong together, by their paths or first bytes. Pure.
+ * weights_name - recognizes a model's files, and the shards that belong together, by their paths or first bytes. Pure.
  */
 #ifndef CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
 #define CACHE_NODE_CACHE_TABLE_WEIGHTS_NAME_H
