@@ -151,6 +151,10 @@
 	  "Written data on the node that the masters do not know, after a restore or their loss.")            \
 	X(CacheNode, "status.retainedDatasets", TEXTS, NULL,                                                  \
 	  "Writable datasets of the cluster whose data is kept although their Dataset is gone; at most 100.") \
+	X(CacheNode, "status.advice", MAPS, NULL,                                                             \
+	  "Large local disks that are unused, and limits that keep the node from its speed.")                 \
+	X(CacheNode, "status.advice[].message", TEXT, NULL, "What the node has found.")                       \
+	X(CacheNode, "status.advice[].remedy", TEXT, NULL, "The chart value to set.")                         \
 	X(CacheNode, "status.tiers", MAPS, "name", "The node's cache tiers.")                                 \
 	X(CacheNode, "status.tiers[].name", TEXT, NULL,                                                       \
 	  "The directory of a disk, or the name of the DRAM tier.")                                           \

@@ -34,7 +34,7 @@ static void raise_limits(void)
 	(void)setrlimit(RLIMIT_CORE, &no_core); /* credentials must not land on a disk */
 }
 
-static int run(const struct node_config *config)
+static int run(struct node_config *config)
 {
 	log_setup("larder-node", config->level, config->json);
 	raise_limits();

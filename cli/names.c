@@ -108,7 +108,8 @@ int dataset_ref_parse(const char *text, struct dataset_ref *ret, struct err *err
 	if (r || *ref.when)
 		return r ? r
 			 : err_set(err, -EINVAL,
-				   "\"%.150s\": only ls, stat, cat, du, diff, load and the source of cp take @WHEN",
+				   "\"%.150s\": only ls, stat, cat, du, diff, load, undelete, snapshot "
+				   "and the source of cp take @WHEN",
 				   text);
 	*ret = ref;
 	return 0;

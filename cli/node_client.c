@@ -163,6 +163,8 @@ int node_publish(struct rpc_client *c, const char *dataset, const char *target,
 	*ret = (struct node_published){
 		.version = p->version, .files = p->files, .bytes = p->bytes, .writable = p->writable};
 	(void)snprintf(ret->store_refusal, sizeof ret->store_refusal, "%s", p->store_refusal);
+	(void)snprintf(ret->readers, sizeof ret->readers, "%s", p->readers);
+	(void)snprintf(ret->writers, sizeof ret->writers, "%s", p->writers);
 	protobuf_c_message_free_unpacked(reply, NULL);
 	return 0;
 }

@@ -48,7 +48,8 @@ bool node_path_is_pattern(struct rpc_client *c, const struct dataset_ref *ref);
 struct node_published {
 	uint64_t version, files, bytes;
 	bool writable;
-	char store_refusal[512]; /* why the store refuses writes or deletes; usually empty */
+	char store_refusal[512];         /* why the store refuses writes or deletes; usually empty */
+	char readers[128], writers[128]; /* in words; "": not stated */
 };
 
 /* Has the node free @bytes for an overlay. @ret_disk, of PATH_MAX bytes, and *ret_limit are as in struct overlay_layer. */

@@ -16,9 +16,12 @@
 #include "cli/node_client.h"
 #include "cli/output/terminal.h"
 #include "cli/up/record.h"
+#include "cli/when.h"
+#include "common/base/clock.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/message.h"
 #include "common/source/hf/hub_names.h"
 
 struct search {
@@ -370,6 +373,64 @@ static int find(struct search *s, struct err *err)
 	return *s->text == '/' || *s->text == '.' ? find_by_path(s, err) : find_by_word(s, err);
 }
 
+/* ---- PATH@WHEN and URL@WHEN ---- */
+
+/* Whether the match is a pattern, or something that the Dataset has now. */
+static bool match_exists(const struct search *s)
+{
+	CLEANUP(message_free) ProtobufCMessage *entry = NULL;
+	char name[NAME_LABEL_MAX + 1];
+	struct rpc_client *node = NULL;
+	struct dataset_ref ref;
+	struct path_at where;
+
+	if (dataset_ref_parse(s->result, &ref, NULL) != 0 || path_is_glob(ref.path) ||
+	    path_at_init(&where, &ref, NULL) != 0)
+		return true;
+	rpc_init();
+	int r = node_connect(s->instance, name, &node, NULL);
+	if (!r)
+		r = rpc_unary(node, "/larder.v1.Node/Stat", &where.request.base,
+			      &larder__v1__entry__descriptor, NODE_CALL_NS, false, &entry, NULL);
+	(void)rpc_client_free(node);
+	rpc_done();
+	return r != -ENOENT;
+}
+
+/* The "@" before a WHEN at the end of a path or URL, or NULL. */
+static const char *find_when(const struct search *s)
+{
+	const char *at = s->text && s->flags & OPERAND_WHEN ? strrchr(s->text, '@') : NULL;
+	Larder__V1__When when;
+
+	return at && at[1] && strlen(at + 1) <= WHEN_TEXT_MAX &&
+			       (strchr("/.", *s->text) || is_url(s->text)) &&
+			       when_parse(at + 1, clock_wall_ns(), &when, NULL) == 0
+		       ? at
+		       : NULL;
+}
+
+static int find_with_when(struct search *s, struct err *err)
+{
+	const char *text = s->text, *at = find_when(s);
+	int r = find(s, err);
+
+	if (!at || s->node_failed || (!r && (s->count != 1 || match_exists(s))))
+		return r;
+	CLEANUP(free_str) char *bare = mem_strndup(text, (size_t)(at - text));
+	s->text = bare;
+	s->count = 0;
+	*s->names = '\0';
+	s->model_in = NULL;
+	r = bare ? find(s, err) : -ENOMEM;
+	s->text = text;
+	size_t len = strcspn(s->result, ":");
+	CLEANUP(free_str) char *result = mem_printf("%.*s%s%s", (int)len, s->result, at, s->result + len);
+	if (!r && (!result || snprintf(s->result, sizeof s->result, "%s", result) >= (int)sizeof s->result))
+		r = -ENOMEM;
+	return r;
+}
+
 const char *operand_instance_of(const char *path)
 {
 	static struct search s;
@@ -388,7 +449,7 @@ int operand_resolve(const char **instance, const char **operand, unsigned flags)
 	struct err err = {0};
 
 	s = (struct search){.instance = *instance, .text = *operand, .flags = flags};
-	int r = find(&s, &err);
+	int r = find_with_when(&s, &err);
 	if (!r && s.count == 1 && s.model_in && flags & OPERAND_COMMIT)
 		r = match_commit(&s, &err);
 	larder__v1__status_reply__free_unpacked(TAKE(s.status), NULL);

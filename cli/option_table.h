@@ -23,8 +23,8 @@
 	  consistent)                                                                                        \
 	X(AT, 0, "at", "TIME", "undelete", "",                                                               \
 	  "when the files were there, like \"10m ago\" or \"2027-01-04 15:04\"", "undelete", text, at)       \
-	X(TO, 0, "to", "DATASET:/PATH", "undelete", "", "where to put them (default: where they were)",      \
-	  "undelete", text, to)                                                                              \
+	X(TO, 0, "to", "DATASET:/PATH", "undelete snapshot", "",                                             \
+	  "where to put the files (default: where they were)", "undelete snapshot", text, to)                \
 	X(POLICY, 0, "policy", "NAME", "snapshot", "",                                                       \
 	  "the item of spec.snapshots to use (default: the first for create, otherwise any)", "snapshot",    \
 	  text, policy)                                                                                      \
@@ -33,7 +33,7 @@
 	X(MERGE, 0, "merge", NULL, "cp undelete snapshot", "",                                               \
 	  "add the missing files even if the target has other or different ones", "cp undelete snapshot",    \
 	  flag, merge)                                                                                       \
-	X(FORCE_PAST, 0, "force", NULL, "ls stat du cp undelete versions diff", "",                          \
+	X(FORCE_PAST, 0, "force", NULL, "ls stat cat du cp undelete versions diff", "",                      \
 	  "for a time: take what the bucket has, even if it may have lost files",                            \
 	  "ls stat cat du cp undelete versions diff", flag, force)                                           \
 	X(DRY_RUN, 0, "dry-run", NULL, "create cp undelete snapshot", "",                                    \

@@ -110,6 +110,16 @@ enum mounter_op {
 	/* -> fds: a file with the paths in the session that something is mounted on, in the mount namespace of any process. Each
 	 * is relative and ends with a NUL; the file is cut at MOUNTER_COVERED_BYTES. Other requests are served meanwhile. */
 	MOUNTER_COVERED = 26,
+	/* -> fds: a file of struct mounter_disk, for the ext4 and XFS file systems of the machine that hold no --tier. */
+	MOUNTER_DISKS = 27,
+};
+
+#define MOUNTER_DISKS_MAX 32
+
+struct mounter_disk {
+	uint64_t bytes;
+	uint64_t is_offered; /* it matches --local-disks, so TIER_OPEN accepts its path */
+	char path[256];      /* its mount point; NUL-ended */
 };
 
 #define MOUNTER_COVERED_BYTES (16u << 20)

@@ -347,6 +347,17 @@ int mounter_covered(struct mounter_client *c, const uint8_t *session, int64_t ti
 	return r ? r : fd_read_all(fd, MOUNTER_COVERED_BYTES, ret, ret_len);
 }
 
+int mounter_disks(struct mounter_client *c, struct mounter_disk ret[MOUNTER_DISKS_MAX])
+{
+	CLEANUP(fd_close) int fd = -1;
+	int r = begin_soon(c, MOUNTER_DISKS, NULL, NULL);
+
+	if (r || (r = finish(c, nothing, &fd, 1, NULL)) != 0)
+		return r;
+	ssize_t len = pread(fd, ret, MOUNTER_DISKS_MAX * sizeof *ret, 0);
+	return len < 0 ? -errno : (int)((size_t)len / sizeof *ret);
+}
+
 int mounter_thread_workload(struct mounter_client *c, const uint8_t *session, uint32_t thread, char *ret,
 			    size_t size)
 {

@@ -145,4 +145,7 @@ MUST_CHECK int mounter_list(struct mounter_client *c, size_t first,
 MUST_CHECK int mounter_covered(struct mounter_client *c, const uint8_t *session, int64_t timeout_ns,
 			       char **ret, size_t *ret_len, struct err *err);
 
+/* Fills @ret with the machine's local disks. Returns how many there are, or -errno. */
+MUST_CHECK int mounter_disks(struct mounter_client *c, struct mounter_disk ret[MOUNTER_DISKS_MAX]);
+
 #endif

@@ -15,7 +15,20 @@ SHORTHANDS: Schema = {
     "strings": {"additionalProperties": {"type": "string"}},
     "auto": {"type": ["string", "boolean"], "enum": ["auto", True, False]},
 }
-POOL_KEYS = ("disks", "retiredDisks", "keepFree", "dram", "memory", "buffers", "cpu", "resources", "without")
+POOL_KEYS = (
+    "disks",
+    "localDisks",
+    "localDiskSize",
+    "retiredDisks",
+    "keepFree",
+    "dram",
+    "memory",
+    "buffers",
+    "cpu",
+    "resources",
+    "hostNetwork",
+    "without",
+)
 README = """# The Larder Helm chart
 
 `docs/guides/kubernetes-install.md` explains how to install it, and `examples/` has values for common platforms.

@@ -194,8 +194,10 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
 	bool is_doctor = strcmp(q->argv[1], "doctor") == 0, is_flush = strcmp(q->argv[1], "flush") == 0;
 	r = read_all(from,
-		     is_doctor || is_flush || q->is_copy || strcmp(q->argv[1], "profile") == 0 ? LONG_RUN_NS
-											       : RUN_NS,
+		     is_doctor || is_flush || q->is_copy || strcmp(q->argv[1], "profile") == 0 ||
+				     strcmp(q->argv[1], "load") == 0
+			     ? LONG_RUN_NS
+			     : RUN_NS,
 		     out, err);
 	if (r)
 		(void)kill(pid, SIGKILL);

@@ -46,7 +46,7 @@ static bool is_allowed_option(const char *word)
 		"--retry",       "--force",       "--discard", "--delete",    NULL};
 
 	return is_among(word, options) || text_after(word, "--after=") || text_after(word, "--seconds=") ||
-	       text_after(word, "--node=");
+	       text_after(word, "--node=") || text_after(word, "--bandwidth=");
 }
 
 static bool is_version_operand(const char *command, const char *word)
@@ -75,7 +75,9 @@ static int check_copy(const struct browser_request *q, size_t first, struct err 
 		return err_set(err, -EINVAL, "\"%.40s\" is not an action of larder snapshot", q->argv[2]);
 	for (size_t i = first + 1; q->argv[i]; i++) {
 		const char *word = q->argv[i];
-		bool is_name = first == 3 && i == 4 && *word != '-';
+		/* After DATASET@NAME, the next operand is the target. */
+		bool is_name =
+			first == 3 && i == 4 && *word != '-' && q->argv[first][strlen(q->dataset)] != '@';
 		if (is_name && !snapshot_handle_accepts(word))
 			return err_set(
 				err, -EINVAL,
@@ -114,8 +116,9 @@ static bool has_only_options(const struct browser_request *q, size_t from, size_
 
 int browser_request_parse(const char *text, size_t len, struct browser_request *ret, struct err *err)
 {
-	static const char *const commands[] = {"ls",      "where",  "du",       "pending", "lost", "flush",
-					       "profile", "doctor", "versions", "diff",    "tag",  NULL};
+	static const char *const commands[] = {"ls",    "where",   "du",     "pending",  "lost",
+					       "flush", "profile", "doctor", "versions", "diff",
+					       "tag",   "stat",    "load",   NULL};
 	size_t count = 1;
 
 	*ret = (struct browser_request){.json = cJSON_ParseWithLength(text, len), .argv = {"larder"}};
@@ -187,7 +190,7 @@ static bool is_in_own_claim(const struct browser_request *q, const cJSON *volume
 int browser_check_guest(const struct browser_request *q, const cJSON *review, const cJSON *grants,
 			const cJSON *volume, struct err *err)
 {
-	static const char *const commands[] = {"ls", "where", "du", "flush", "profile", NULL};
+	static const char *const commands[] = {"ls", "stat", "where", "du", "flush", "profile", NULL};
 	const char *colon = strrchr(json_text(review, "status.user.username"), ':');
 
 	if (!is_among(q->argv[1], commands))

@@ -212,6 +212,20 @@ static int fetch(struct fetcher *f, struct wanted *w)
 	return r;
 }
 
+bool fetcher_refresh(struct fetcher *f, const char *namespace_, const char *name)
+{
+	struct wanted *w = f ? find(f, namespace_, name) : NULL;
+
+	if (!w)
+		return true;
+	if (clock_mono_ns() < f->rest_ns)
+		return false;
+	int r = fetch(f, w);
+	if (r == -ERR_UNREACHABLE)
+		f->rest_ns = w->due_ns;
+	return r != -ERR_UNREACHABLE;
+}
+
 void fetcher_run(struct fetcher *f)
 {
 	int64_t began_ns = clock_mono_ns();

@@ -30,6 +30,9 @@ struct fetcher *fetcher_free(struct fetcher *f);
 /* Reads those that are new or due, for some seconds at most; forgets those that are not wanted any more. */
 void fetcher_run(struct fetcher *f);
 
+/* Reads that Secret now, if a dataset names it. False if the API server gave no answer. NULL has nothing to read. */
+bool fetcher_refresh(struct fetcher *f, const char *namespace_, const char *name);
+
 /* Whether the pusher has that one from here. NULL has none. */
 bool fetcher_has(const struct fetcher *f, const char *namespace_, const char *name);
 

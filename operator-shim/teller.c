@@ -368,6 +368,14 @@ const struct err *teller_secret_trouble(const struct teller *t, const char *name
 	return fetcher_trouble(t->fetcher, namespace_, name);
 }
 
+bool teller_refresh_secret(struct teller *t, const char *namespace_, const char *name)
+{
+	if (!fetcher_refresh(t->fetcher, namespace_, name))
+		return false;
+	credential_pusher_flush(t->pusher, FEED_NS);
+	return true;
+}
+
 void teller_discard_pending(struct teller *t)
 {
 	t->discards = true;

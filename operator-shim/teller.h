@@ -49,6 +49,9 @@ void teller_set_guard(struct teller *t, const struct teller_guard *guard);
 /* Which the masters said they are; 0: none yet. */
 uint64_t teller_cluster(const struct teller *t);
 
+/* As fetcher_refresh(), and then waits briefly until the masters have it. */
+MUST_CHECK bool teller_refresh_secret(struct teller *t, const char *namespace_, const char *name);
+
 /* As fetcher_trouble(). */
 const struct err *teller_secret_trouble(const struct teller *t, const char *namespace_, const char *name);
 

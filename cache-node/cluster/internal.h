@@ -76,7 +76,7 @@ int64_t member_watch(void *member);
 /* The run() of member.pull_task. */
 int64_t member_pull(void *member);
 
-/* Gets the credentials that @spec names, as far as a master has them now. From the watch task. */
+/* Gets the credentials that @spec names (NULL: any dataset), as far as a master has them now. From the watch task. */
 void member_pull_for(struct member *m, const Larder__V1__Dataset *spec);
 
 /* ---- shares.c ---- */

@@ -132,6 +132,17 @@ static bool apply_dataset(struct member *m, uint64_t cluster, const Larder__V1__
 }
 
 /* *@wants becomes true if other credentials may be needed than at the last revision. */
+/* A requested sync may be the test of new keys, which the masters then have already. */
+static void pull_for_sync(struct member *m, const Larder__V1__ClusterJob *job)
+{
+	bool is_sync = job->spec && job->spec->kind == LARDER__V1__JOB_SPEC__KIND__SYNC && !job->ended_ns;
+	CLEANUP(datasets_unref)
+	struct node_dataset *d = is_sync ? datasets_find(m->c.datasets, job->dataset) : NULL;
+
+	if (d && node_dataset_is_builder(d))
+		member_pull_for(m, NULL);
+}
+
 static int apply_changes(struct member *m, struct others *o, bool *wants, const Larder__V1__Changes *c,
 			 struct err *err)
 {
@@ -158,6 +169,8 @@ static int apply_changes(struct member *m, struct others *o, bool *wants, const 
 	*wants = *wants || c->everything || c->n_datasets_gone;
 	for (size_t i = 0; i < c->n_datasets; i++)
 		*wants = apply_dataset(m, c->cluster, c->datasets[i]) || *wants;
+	for (size_t i = 0; i < c->n_jobs; i++)
+		pull_for_sync(m, c->jobs[i]);
 	r = member_shares_apply(m, c, o->changed && c->revision ? cut_of(o) : (struct job_cut){0});
 	if (r)
 		log_write(LOG_ERROR, "cannot start a cluster job", LOG_STR("error", err_text(r)), NULL);

@@ -5,12 +5,10 @@
 
 #include "cache-node/datasets/internal.h"
 #include "cache-node/peer/sick_nodes.h"
-#include "common/base/cpus.h"
 #include "common/base/json.h"
 #include "common/base/fd.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
-#include "common/base/meminfo.h"
 #include "common/base/quantity.h"
 #include "common/cache_options.h"
 #include "common/doctor/kernel.h"
@@ -73,8 +71,6 @@ static bool is_on_kubelet_disk(struct cache *cache, size_t tier)
 static void add_sizes(struct run *run)
 {
 	struct cache *cache = run->dataset->all->config.cache;
-	struct doctor_sizes sizes = {
-		.cpus = cpus_available(), .machine_bytes = meminfo_total(), .limit_bytes = meminfo_limit()};
 	struct cache_tier_stats tier;
 
 	for (size_t i = 0; i < cache_tier_count(cache); i++) {
@@ -82,12 +78,8 @@ static void add_sizes(struct run *run)
 		if (tier.kind == CACHE_TIER_DISK && is_on_kubelet_disk(cache, i))
 			doctor_add_keep_free(&run->report, tier.name,
 					     run->dataset->all->config.options->keep_free_percent);
-		if (tier.kind == CACHE_TIER_DISK)
-			sizes.cache_bytes += tier.bytes_max;
-		else /* the chart adds it to the limit */
-			sizes.limit_bytes -= MIN(sizes.limit_bytes, tier.bytes_max);
 	}
-	doctor_add_sizes(&run->report, &sizes);
+	doctor_add_sizes(&run->report);
 }
 
 static void try_source(struct run *run, const struct source_set *set, size_t i)

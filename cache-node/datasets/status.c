@@ -67,6 +67,16 @@ static void count_requests(struct source *source, Larder__V1__DatasetStatus *s)
 	s->store_deletes += stats.by_kind[SOURCE_REQUEST_DELETE];
 }
 
+/* Each new generation of the spec has sources of its own, also if nothing in it has changed. */
+static void add_requests(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
+{
+	for (const struct source_set *set = d->set; set; set = set->older)
+		for (size_t i = 0; i < set->spec->source_count; i++) {
+			count_requests(set->list[i], s);
+			count_requests(set->read[i], s);
+		}
+}
+
 static void add_store_profile(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	if (!d->set->spec->write.enabled || !d->set->read[0] || !(s->store = mem_alloc(sizeof *s->store)))
@@ -95,27 +105,29 @@ static bool is_denied(const struct node_dataset *d, size_t source, const Larder_
 }
 
 /* The caller owns the text; NULL without memory. */
-static char *denial_text(const struct dataset_source *source, size_t number)
+static char *denial_text(const struct dataset_source *source)
 {
+	char url[256];
+
+	(void)dataset_source_text(source, url, sizeof url);
 	if (source->kind == SOURCE_PVC)
-		return mem_printf("reads of source %zu are denied: make the files readable by uid 65532",
-				  number);
+		return mem_printf("reads of %s are denied: make the files readable by uid 65532", url);
 	if (source->kind == SOURCE_FILE)
 		return mem_printf("reads of %s are denied: make the files readable by uid 65532, or choose "
 				  "another user with --run-as",
 				  source->file.path);
 	if (source->kind == SOURCE_HF) /* the Hub does not reveal whether a repository exists */
-		return mem_printf("the Hub denied a request of source %zu: check the repository's name; "
+		return mem_printf("the Hub denied a request for %s: check the repository's name; "
 				  "a private or gated one needs an HF_TOKEN with access",
-				  number);
-	return mem_printf("requests to source %zu are denied: check its Secret", number);
+				  url);
+	return mem_printf("requests to %s are denied: check its Secret", url);
 }
 
 static void warn_denials(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	for (size_t i = 0; s->denied && i < d->set->spec->source_count; i++)
 		if (d->set->read[i] && is_denied(d, i, s))
-			dataset_status_recount(s, denial_text(&d->set->spec->sources[i], i));
+			dataset_status_recount(s, denial_text(&d->set->spec->sources[i]));
 }
 
 /* Requests are retried, so a store that hangs causes no error for a long time. @source may be NULL. */
@@ -124,12 +136,23 @@ static bool is_silent(const struct source *source)
 	return source && source_silence_ns(source, clock_mono_ns()) > SILENCE_SECONDS * NS_PER_S;
 }
 
+/* The caller owns the text; NULL without memory. */
+static char *silence_text(const struct dataset_source *source)
+{
+	char url[256];
+
+	(void)dataset_source_text(source, url, sizeof url);
+	return mem_printf(
+		"%s has not responded for over %d seconds, and requests wait for it; check the store and the network",
+		url, SILENCE_SECONDS);
+}
+
 static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus *s)
 {
 	if (head_notes(d)->incomplete) /* uploads are routine, so they do not degrade the dataset */
 		dataset_status_recount(s, mem_strdup(head_notes(d)->incomplete));
 	if (*reach_error(d))
-		dataset_status_warn(s, mem_strdup(reach_error(d)));
+		dataset_status_warn_of_outage(s, mem_strdup(reach_error(d)));
 	if (d->stats.no_validator)
 		dataset_status_warn(
 			s,
@@ -150,14 +173,7 @@ static void add_warnings(const struct node_dataset *d, Larder__V1__DatasetStatus
 			dataset_status_warn(s, source_notice_text(d->set->read[i], kind, i));
 		}
 		if (is_silent(d->set->read[i]) || is_silent(d->set->list[i]))
-			dataset_status_warn(
-				s,
-				mem_printf(
-					"source %zu has not responded for over %d seconds, and requests wait for it; "
-					"check the store and the network",
-					i, SILENCE_SECONDS));
-		count_requests(d->set->list[i], s);
-		count_requests(d->set->read[i], s);
+			dataset_status_warn_of_outage(s, silence_text(&d->set->spec->sources[i]));
 		source_stats_get(d->set->read[i], &st);
 		s->denied += st.denied;
 		s->retries += st.retries;
@@ -357,6 +373,7 @@ int node_dataset_status(struct node_dataset *d, bool named, Larder__V1__DatasetS
 	    !unmatched->count) /* another worker listed it */
 		dataset_status_warn(s, mem_strdup("the dataset is empty; check its prefixes and patterns"));
 	add_warnings(d, s);
+	add_requests(d, s);
 	dataset_each_ineffective(d->set->spec, warn_ineffective, s);
 	dataset_status_recount(s, write_patterns_warning(d->set->spec));
 	dataset_health_report(d, sync.began_ns, s);

@@ -8,6 +8,7 @@
 #include "common/dataset/assign.h"
 
 #define COMMIT_FILES_MAX 100000u
+#define NAMED_MAX        100u  /* files of a dry run */
 #define EXTRAS_MAX       1000u /* entries that only the target has, after which it is not searched for more */
 #define REQUESTS_PER_UPLOAD 2u
 #define SMALL_COPY_BYTES    (64u << 10) /* up to which MinIO gets a GET and a PUT */
@@ -288,11 +289,30 @@ static uint64_t requests_of_copy(const struct copy_job *j, uint64_t size)
 	return requests + (size <= CHECKED_BYTES ? 0 : is_s3 ? 2 : 1);
 }
 
+/* Without memory the name is left out. */
+static void name_missing(struct copy_job *j, const char *path)
+{
+	Larder__V1__CopyCounts *counts = &j->queue->counts;
+	char to[VFS_PATH_MAX + 1];
+
+	if (!counts->planned_paths)
+		counts->planned_paths = mem_calloc(NAMED_MAX, sizeof *counts->planned_paths);
+	char *name =
+		counts->planned_paths && counts->n_planned_paths < NAMED_MAX && copy_target_path(j, path, to)
+			? mem_strdup(to)
+			: NULL;
+	if (name)
+		counts->planned_paths[counts->n_planned_paths++] =
+			(ProtobufCBinaryData){strlen(name), (uint8_t *)name};
+}
+
 static void count_missing(struct copy_job *j, const struct copy_item *item)
 {
 	const struct snapshot_entry *e = item->entry;
 	Larder__V1__CopyCounts *counts = &j->queue->counts;
 
+	if (j->spec->dry_run)
+		name_missing(j, e->path);
 	counts->planned_requests += item->needs_describing;
 	if (item->is_stored && j->is_same_dataset) {
 		counts->planned_in_store++;

@@ -249,6 +249,9 @@ struct file_queue *file_queue_free(struct file_queue *q)
 	for (size_t i = 0; i < q->snapshot_count; i++)
 		(void)message_free(&q->snapshots[i]->base);
 	(void)mem_free(q->snapshots);
+	for (size_t i = 0; i < q->counts.n_planned_paths; i++)
+		(void)mem_free(q->counts.planned_paths[i].data);
+	(void)mem_free(q->counts.planned_paths);
 	(void)pthread_cond_destroy(&q->step_ended);
 	(void)pthread_mutex_destroy(&q->lock);
 	return mem_free(q);

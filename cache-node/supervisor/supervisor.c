@@ -51,7 +51,7 @@ struct holder {
 enum { HOLDER_MOUNTER, HOLDER_KEEPER, HOLDERS };
 
 struct supervisor {
-	const struct node_config *config;
+	struct node_config *config;
 	int (*worker_main)(const struct worker_start *start);
 	struct holder holders[HOLDERS];
 	uint64_t changes; /* of the sessions; the mounter makes them itself */
@@ -332,6 +332,44 @@ static void watch_holder(struct supervisor *s, struct holder *h)
 	h->filling = state;
 }
 
+static int add_local_disk(struct supervisor *s, const char *path, struct err *err)
+{
+	CLEANUP(fd_close) int fd = -1;
+	int *fds = mem_resize(s->tier_fds, s->tier_count + 1, sizeof *fds);
+
+	if (!fds)
+		return -ENOMEM;
+	s->tier_fds = fds;
+	int at = mounter_tier_open(s->holders[HOLDER_MOUNTER].client, path, 0, true, &fd, err);
+	if (at || (at = node_config_add_local_disk(s->config, path)) < 0)
+		return at;
+	memmove(fds + at + 1, fds + at, (s->tier_count++ - (size_t)at) * sizeof *fds);
+	fds[at] = fd_take(&fd);
+	return 0;
+}
+
+/* A disk that goes away stays a tier, which fails. */
+static void add_local_disks(struct supervisor *s)
+{
+	struct mounter_disk disks[MOUNTER_DISKS_MAX];
+	int count = node_config_seeks_disks(s->config)
+			    ? mounter_disks(s->holders[HOLDER_MOUNTER].client, disks)
+			    : 0;
+
+	for (int i = 0; i < count; i++) {
+		struct err err = {0};
+
+		if (!disks[i].is_offered ||
+		    node_config_find_disk(s->config, disks[i].path) < s->config->disk_count)
+			continue;
+		int r = add_local_disk(s, disks[i].path, &err);
+		log_write(r ? LOG_WARN : LOG_INFO, r ? "cannot use a local disk" : "using a local disk",
+			  LOG_STR("disk", disks[i].path), LOG_STR("error", r ? err_words(&err, r) : ""),
+			  NULL);
+		s->reloading |= !r && s->worker;
+	}
+}
+
 /* A new mounter may offer disks that the previous one did not. A worker gets its tiers at fork, so it is restarted. */
 static void open_missing_disks(struct supervisor *s)
 {
@@ -346,6 +384,7 @@ static void open_missing_disks(struct supervisor *s)
 		s->tier_fds[i] = fd;
 		s->reloading = s->worker != 0;
 	}
+	add_local_disks(s);
 	if (s->reloading && s->worker)
 		(void)kill(s->worker, SIGKILL);
 }
@@ -418,6 +457,11 @@ static int handle_signal(struct supervisor *s)
 		return -1;
 	if (info.ssi_signo == SIGCHLD)
 		return reap(s);
+	if (info.ssi_signo == SUPERVISOR_NEW_DISK) {
+		if (!s->stopping)
+			open_missing_disks(s);
+		return -1;
+	}
 	s->stopping = true;
 	if (!s->worker)
 		return 0;
@@ -553,6 +597,8 @@ static int take_over(struct supervisor *s, struct err *err)
 		r = adopt_beside_former(s, &from, err);
 	if (!r)
 		r = refill_open_tiers(from.mounter, s->config, &s->tier_fds, &s->tier_count, err);
+	if (!r)
+		add_local_disks(s);
 	if (!r && s->config->former)
 		r = end_former(s, err);
 	if (!r)
@@ -584,6 +630,7 @@ static int prepare(struct supervisor *s, struct err *err)
 	(void)sigaddset(&signals, SIGTERM);
 	(void)sigaddset(&signals, SIGINT);
 	(void)sigaddset(&signals, SIGCHLD);
+	(void)sigaddset(&signals, SUPERVISOR_NEW_DISK);
 	(void)signal(SIGPIPE, SIG_IGN);
 	if (sigprocmask(SIG_BLOCK, &signals, NULL) < 0)
 		return err_set(err, -errno, "signals: %s", err_text(errno));
@@ -608,7 +655,7 @@ static void close_all(struct supervisor *s)
 		(void)mounter_client_free(s->holders[i].client);
 }
 
-int supervisor_run(const struct node_config *config, int (*worker)(const struct worker_start *start))
+int supervisor_run(struct node_config *config, int (*worker)(const struct worker_start *start))
 {
 	struct supervisor *s = mem_calloc(1, sizeof *s);
 	struct err err = {0};

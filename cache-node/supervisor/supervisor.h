@@ -9,11 +9,14 @@
 #ifndef CACHE_NODE_SUPERVISOR_SUPERVISOR_H
 #define CACHE_NODE_SUPERVISOR_SUPERVISOR_H
 
+#include <signal.h>
 #include <stdint.h>
 
 #include "cache-node/fuse/base/shm.h"
 #include "cache-node/worker/node_config.h"
 #include "common/base/attr.h"
+
+#define SUPERVISOR_NEW_DISK SIGUSR1 /* from the worker: the mounter offers a local disk that is no tier yet */
 
 #define SUPERVISOR_CANNOT_START 3
 #define SUPERVISOR_OTHER_LAYOUT 4 /* of a supervisor that was to succeed another one, which goes on */
@@ -41,7 +44,6 @@ struct worker_start {
 
 /* Runs until SIGTERM or SIGINT. @worker is called in the child and never returns to the supervisor: its value is the exit
  * status. Returns the exit status of the program. */
-MUST_CHECK int supervisor_run(const struct node_config *config,
-			      int (*worker)(const struct worker_start *start));
+MUST_CHECK int supervisor_run(struct node_config *config, int (*worker)(const struct worker_start *start));
 
 #endif

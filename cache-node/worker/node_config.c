@@ -14,8 +14,10 @@
 #include "common/base/quantity.h"
 #include "common/master/neighbours.h"
 
-#define MEMORY_DEFAULT     (64ULL << 20)
-#define MEMORY_LEAST       (16ULL << 20)
+#define MEMORY_DEFAULT (64ULL << 20)
+#define MEMORY_LEAST   (16ULL << 20)
+#define FALLBACK_BYTES \
+	(64ULL << 20) /* it stays a tier, so that the cache frees it and its written data stays readable */
 #define SCRUB_DAYS_DEFAULT 7u
 #define SCRUB_DAYS_MAX     365u
 #define OWN_OPTIONS_MAX    48u
@@ -36,11 +38,52 @@ static const char *parse_disk(const struct daemon_option *o, char *text)
 	if (!more)
 		return "out of memory";
 	c->disks = more;
+	more[c->disk_count] = (struct node_disk){.is_fallback = o->id};
 	if (disk_size_parse(colon + 1, &c->disks[c->disk_count].bytes_max, &c->disks[c->disk_count].percent))
 		return "does not end in a size; write 500Gi, 2T or 70%";
 	*colon = 0;
 	c->disks[c->disk_count++].path = text;
 	return NULL;
+}
+
+static const char *parse_local_disks(const struct daemon_option *o, char *text)
+{
+	struct node_disk *d = o->to;
+
+	return disk_size_parse(text, &d->bytes_max, &d->percent) ? "must be a size such as 500Gi or 70%"
+								 : NULL;
+}
+
+size_t node_config_find_disk(const struct node_config *c, const char *path)
+{
+	size_t i = 0;
+
+	while (i < c->disk_count && strcmp(c->disks[i].path, path) != 0)
+		i++;
+	return i;
+}
+
+int node_config_add_local_disk(struct node_config *c, const char *path)
+{
+	char *own = mem_strdup(path);
+	struct node_disk *disks = own ? mem_resize(c->disks, c->disk_count + 1, sizeof *disks) : NULL;
+	size_t at = 0;
+
+	if (!disks) {
+		(void)mem_free(own);
+		return -ENOMEM;
+	}
+	c->disks = disks;
+	while (at < c->disk_count && !disks[at].is_fallback)
+		at++;
+	memmove(disks + at + 1, disks + at, (c->disk_count++ - at) * sizeof *disks);
+	disks[at] = c->local_disk;
+	disks[at].path = disks[at].own_path = own;
+	for (struct node_disk *d = disks; d < disks + c->disk_count; d++)
+		if (d->is_fallback)
+			*d = (struct node_disk){
+				.path = d->path, .bytes_max = FALLBACK_BYTES, .is_fallback = true};
+	return (int)at;
 }
 
 static const char *parse_run_as(const struct daemon_option *o, char *text)
@@ -186,6 +229,7 @@ static int parse(const struct daemon_option *own, size_t count, int argc, char *
 	cpus_override(ret->cache.cpus);
 	uint64_t group = meminfo_limit(); /* the in-memory tier counts against it */
 	ret->memory_limit = MIN(group - MIN(group, ret->dram_bytes), ret->memory_limit);
+	ret->has_set_memory = ret->memory_bytes != 0;
 	if (!ret->memory_bytes)
 		ret->memory_bytes = default_memory(ret);
 	if (!usage.operand_count && ret->mounter && ret->state && ret->address_count && ret->masters[0] &&
@@ -198,19 +242,16 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 {
 	uint64_t days = SCRUB_DAYS_DEFAULT, former = 0;
 	const struct daemon_option own[] = {
-		{"mounter", "SOCKET|none",
-		 "socket of larder-mounter; none: serve only peers and the S3 gateway",
+		{"mounter", "SOCKET|none", "socket of larder-mounter; none: serve only peers and S3",
 		 .text = &ret->mounter},
 		{"keeper", "SOCKET", "socket of larder-keeper, which also holds the mounts open",
 		 .text = &ret->keeper},
 		{"state", "DIR", "directory for dataset versions, manifests and jobs", .text = &ret->state},
 		{"listen", "ADDRESS", "gRPC: unix:/path, 127.0.0.1:port or [::1]:port (repeatable)",
 		 .parse = parse_listen, .to = ret},
-		{"listen-limited", "ADDR",
-		 "gRPC for status, listings and loads only, open to all who reach it",
+		{"listen-limited", "ADDR", "gRPC for status, listings and loads, without authentication",
 		 .text = &ret->limited_addresses[0]},
-		{"listen-user", "ADDR",
-		 "gRPC for all commands on existing Datasets, open to all who reach it",
+		{"listen-user", "ADDR", "gRPC for commands on existing Datasets, without authentication",
 		 .text = &ret->user_addresses[0]},
 		{"masters", "LIST", "comma-separated master addresses: HOST:PORT or unix:/path",
 		 .parse = parse_masters, .to = ret->masters},
@@ -232,8 +273,11 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		{"capabilities", NULL, "require authorization by the masters for every mount",
 		 .flag = &ret->capabilities},
 		{"disk", "DIR:SIZE", "cache directory and size (repeatable)", .parse = parse_disk, .to = ret},
-		{"retired-disk", "DIR",
-		 "former cache directory; its written data moves to the first --disk (repeatable)",
+		{"local-disks", "SIZE", "also use the disks that larder-mounter offers, with this size",
+		 .parse = parse_local_disks, .to = &ret->local_disk},
+		{"fallback-disk", "DIR:SIZE", "a --disk that shrinks to 64Mi once there is such a local disk",
+		 .parse = parse_disk, .to = ret, .id = true},
+		{"retired-disk", "DIR", "former --disk, whose written data moves to the first (repeatable)",
 		 .parse = parse_retired_disk, .to = ret},
 		{"dram", "SIZE", "size of an in-memory cache tier", .size = &ret->dram_bytes, .min = 0,
 		 .max = UINT64_MAX, .rule = "must be a size such as 512Mi or 8G"},
@@ -267,6 +311,8 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 
 void node_config_done(struct node_config *c)
 {
+	for (size_t i = 0; i < c->disk_count; i++)
+		(void)mem_free(c->disks[i].own_path);
 	c->disks = mem_free(c->disks);
 	c->disk_count = 0;
 }

@@ -27,6 +27,8 @@ struct node_disk {
 	const char *path;
 	uint64_t bytes_max;
 	uint32_t percent; /* in place of that; see disk_size_resolve() */
+	bool is_fallback; /* it gives way to local disks */
+	char *own_path;   /* of a local disk: `path`, which it owns */
 };
 
 struct node_config {
@@ -49,10 +51,12 @@ struct node_config {
 	const char *chunks;      /* the same: where other nodes get manifest chunks */
 	struct node_disk *disks; /* owned */
 	size_t disk_count;
+	struct node_disk local_disk;                 /* the size of each; 0: the node does not look for any */
 	const char *retired_disks[NODE_RETIRED_MAX]; /* whose staged data is to be moved */
 	size_t retired_count;
 	uint64_t dram_bytes;   /* 0: no DRAM tier */
 	uint64_t memory_bytes; /* buffers for fetches */
+	bool has_set_memory;   /* by --memory */
 	uint64_t memory_limit; /* for the process, without the in-memory tier; UINT64_MAX: not given */
 	uint32_t scrub_days;   /* in which everything on the tiers is verified; 0: never */
 	uint32_t without;      /* enum node_without */
@@ -69,6 +73,17 @@ struct node_config {
  * printed. node_config_done() ends it, whatever was answered. */
 MUST_CHECK int node_config_parse(int argc, char **argv, struct node_config *ret);
 void node_config_done(struct node_config *c);
+
+/* Adds the local disk at @path, before the fallback disks, which shrink. Returns its index, or -ENOMEM. */
+MUST_CHECK int node_config_add_local_disk(struct node_config *c, const char *path);
+
+/* The index of the disk at @path, or disk_count. */
+size_t node_config_find_disk(const struct node_config *c, const char *path);
+
+static inline bool node_config_seeks_disks(const struct node_config *c)
+{
+	return c->mounter && (c->local_disk.bytes_max || c->local_disk.percent);
+}
 
 /* Bytes of memory that the process may use, without the in-memory tier: its limit, or the machine's. */
 uint64_t node_config_usable_memory(const struct node_config *c);

@@ -10,6 +10,7 @@
 #include "cache-node/datasets/writable.h"
 #include "cache-node/gateway/gateway.h"
 #include "cache-node/peer/status.h"
+#include "cache-node/worker/sizing.h"
 #include "cache-node/worker/tier_status.h"
 #include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
@@ -228,6 +229,7 @@ static void add_node(struct status_work *w, const struct status_sources *c, stru
 	const struct err file_error = gateway_file_error(), failures = gateway_recent_failures();
 	n->gateway_file_error = text_or_empty(file_error.text);
 	n->gateway_failures = text_or_empty(failures.text);
+	sizing_describe(n);
 	peers_describe(c->peers, !w->is_report, n);
 	struct cache_stats s;
 	cache_stats_get(c->cache, &s);

@@ -73,6 +73,9 @@ struct origin {
 	const char *dataset, *node; /* "": none */
 };
 
+#define OUTAGE_REMEDY \
+	"Check the store's health, and this node's endpoint, DNS, proxy and network policies. larder doctor DATASET tests them."
+
 static const char *remedy_for(int code)
 {
 	switch (code) {
@@ -84,17 +87,15 @@ static const char *remedy_for(int code)
 		       "needs a newer one. Only a versioned bucket keeps old versions readable.";
 	case -ENOENT:
 		return "Check the bucket, prefix or path in the Dataset, and then sync it.";
-	case -ETIMEDOUT:
-	case -ERR_UNREACHABLE:
-		return "Check the store's health, and the endpoint, DNS, proxy and network policies on this node.";
 	default:
-		return "Test the source with larder doctor -f FILE, and read this node's log.";
+		return OUTAGE_REMEDY;
 	}
 }
 
-/* Problems with the same remedy are listed once for a dataset, so that one outage does not crowd out the rest. */
-static void add_problem(struct overview *o, struct origin from, int64_t time_ns, const char *message,
-			const char *remedy)
+/* Problems with the same remedy are listed once for a dataset, so that one outage does not crowd out the rest. Returns the
+ * problem if it is new, else NULL. */
+static cJSON *list_problem(struct overview *o, struct origin from, int64_t time_ns, const char *message,
+			   const char *remedy)
 {
 	size_t count = 0;
 
@@ -106,16 +107,22 @@ static void add_problem(struct overview *o, struct origin from, int64_t time_ns,
 		if (similar)
 			add_to(o, known, "similar", 1);
 		if (similar || ++count == PROBLEMS_MAX)
-			return;
+			return NULL;
 	}
-	(void)append(o, "problems",
-		     json_make("{'dataset':$s,'node':$s,'time_ms':$u,'message':$s,'remedy':$s}", from.dataset,
-			       from.node, to_ms(time_ns), message, remedy));
+	return append(o, "problems",
+		      json_make("{'dataset':$s,'node':$s,'time_ms':$u,'message':$s,'remedy':$s}",
+				from.dataset, from.node, to_ms(time_ns), message, remedy));
 }
 
-static bool repeats_read_error(const Larder__V1__DatasetStatus *s, size_t warning)
+static void add_problem(struct overview *o, struct origin from, int64_t time_ns, const char *message,
+			const char *remedy)
 {
-	return warning < 64 && s->history_warnings >> warning & 1;
+	(void)list_problem(o, from, time_ns, message, remedy);
+}
+
+static bool has_bit(uint64_t bits, size_t warning)
+{
+	return warning < 64 && bits >> warning & 1;
 }
 
 /* What a node says of its own share of the written data. */
@@ -158,16 +165,20 @@ static void add_dataset_problems(struct overview *o, struct origin from, const L
 
 	if (s->write)
 		add_staging_problems(o, from, s->write);
-	if (s->message[0])
-		add_problem(o, from, 0, s->message, s->code ? remedy_for(s->code) : "");
+	cJSON *failure = s->message[0] ? list_problem(o, from, s->failed_ns, s->message,
+						      s->code ? remedy_for(s->code) : "")
+				       : NULL;
+	if (failure && s->failed_ns && s->next_sync_ns)
+		add_to(o, failure, "retry_ms", to_ms(s->next_sync_ns));
 	for (size_t i = 0; i < s->n_failing; i++) {
 		const Larder__V1__ReadError *e = s->failing[i];
 		(void)snprintf(text, sizeof text, "cannot read %s: %s", e->key, e->message);
 		add_problem(o, from, e->time_ns, text, remedy_for(e->code));
 	}
-	for (size_t i = 0; i < s->n_warnings; i++) /* warnings name their own remedy */
-		if (!repeats_read_error(s, i))
-			add_problem(o, from, 0, s->warnings[i], "");
+	for (size_t i = 0; i < s->n_warnings; i++) /* most name their own remedy */
+		if (!has_bit(s->history_warnings, i))
+			add_problem(o, from, 0, s->warnings[i],
+				    has_bit(s->store_warnings, i) ? OUTAGE_REMEDY : "");
 }
 
 void overview_add_masters_error(struct overview *o, const char *node, const char *message)

@@ -314,6 +314,8 @@ struct session_at {
 	uint8_t id[MOUNTER_SESSION_BYTES];
 	uint64_t version;
 	bool found, is_slow;
+	char readers[sizeof((struct session_stats){}).readers],
+		writers[sizeof((struct session_stats){}).writers];
 };
 
 static void look_for_session(void *ctx, const struct session_stats *stats)
@@ -323,6 +325,8 @@ static void look_for_session(void *ctx, const struct session_stats *stats)
 	if (strcmp(stats->target, at->target) != 0)
 		return;
 	memcpy(at->id, stats->session, sizeof at->id);
+	memcpy(at->readers, stats->readers, sizeof at->readers);
+	memcpy(at->writers, stats->writers, sizeof at->writers);
 	at->found = true;
 	at->version = stats->version;
 	at->writable = stats->writable;
@@ -380,6 +384,8 @@ static void run_publish(struct rpc_task *t)
 		node_dataset_note_slow_publish(d);
 	reply.session = (ProtobufCBinaryData){at.found ? sizeof at.id : 0, at.id};
 	reply.writable = at.writable;
+	reply.readers = at.readers;
+	reply.writers = at.writers;
 	reply.keeps_version = q->version && at.version == q->version;
 	CLEANUP(volume_unref) struct volume *volume = NULL;
 	struct err refusal = {0};

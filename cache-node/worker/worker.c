@@ -28,6 +28,7 @@
 #include "cache-node/worker/metrics.h"
 #include "cache-node/worker/mounts.h"
 #include "cache-node/worker/service.h"
+#include "cache-node/worker/sizing.h"
 #include "cache-node/worker/staging_places.h"
 #include "common/base/clock.h"
 #include "common/base/disk_size.h"
@@ -478,6 +479,13 @@ static void stop(struct worker *w)
 	exporter_flush(mounts ? 0 : GRACE_NS); /* readers wait for the successor */
 }
 
+/* A script may mount the local disks long after the node has started. */
+static void look_at_machine(const struct worker *w)
+{
+	if (sizing_look(w->start->config, w->start->tier_fds, w->mounter))
+		(void)kill(getppid(), SUPERVISOR_NEW_DISK);
+}
+
 int worker_main(const struct worker_start *start)
 {
 	struct worker *w = &(struct worker){.start = start, .state_fd = -1};
@@ -507,7 +515,9 @@ int worker_main(const struct worker_start *start)
 	(void)sigemptyset(&signals);
 	(void)sigaddset(&signals, SIGTERM);
 	(void)sigaddset(&signals, SIGINT);
+	look_at_machine(w);
 	while (sigtimedwait(&signals, NULL, &(struct timespec){.tv_sec = TRIM_S}) < 0) {
+		look_at_machine(w);
 		trees_trim();
 		(void)malloc_trim(0);
 	}

@@ -107,6 +107,7 @@ void volumes_describe(struct volumes *all, Larder__V1__DatasetStatus *status)
 				"or beneath that mount",
 				all->config.replaced_disk));
 	status->written_bytes = files_written_bytes(v);
+	status->read_bytes += files_read_bytes(v);
 }
 
 /* ---- fetching the masters' numbers ---- */

@@ -63,10 +63,18 @@ sources:
 
 node:
   # Cache directories on each node (ext4 or XFS), with the maximum size of each, in bytes or as a share of its file system
-  # (70%). With `create: false`, Larder waits until the directory exists, as one on a disk that is mounted late.
+  # (70%). "auto" is 50%, or 20Gi in an installation from before 0.7.0, and next to nothing on a node that has `localDisks`.
+  # With `create: false`, Larder waits until the directory exists, as one on a disk that is mounted late.
   # A pool without disks and dram only reads from and writes to other nodes.
-  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": {"type": "string", "pattern": "^([0-9]+([.][0-9]+)?[MGT]i?|([1-9][0-9]?|100)%)$"}, "create": {"type": "boolean"}}}}
-  disks: [{"path": "/var/lib/larder/cache", "size": "20Gi"}]
+  # = {"items": {"required": ["path", "size"], "additionalProperties": false, "properties": {"path": @path, "size": {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?|([1-9][0-9]?|100)%)$"}, "create": {"type": "boolean"}}}}
+  disks: [{"path": "/var/lib/larder/cache", "size": "auto"}]
+  # Pattern for the mount points of local disks, like /mnt/nvme*. Each node also caches on every ext4 or XFS file system that is
+  # mounted there, up to 32, in its subdirectory larder. Larder formats and mounts nothing.
+  # = {"pattern": "^(/[-_.A-Za-z0-9*]+)*$"}
+  localDisks: ""
+  # Maximum size of the cache on each of those disks.
+  # = {"pattern": "^([0-9]+([.][0-9]+)?[MGT]i?|([1-9][0-9]?|100)%)$"}
+  localDiskSize: "70%"
   # Paths that were removed from `disks`. Larder moves written data from there to the other disks, and then deletes its cache.
   # = {"items": @path}
   retiredDisks: []
@@ -77,8 +85,9 @@ node:
   # = @size
   dram: "0Mi"
   # Memory limit for the process and its page cache. The pod's limit is this plus `dram`. Only the request is reserved.
-  # = @size
-  memory: "4Gi"
+  # "auto" is 32Gi, of which a small node uses little, or 4Gi in an installation from before 0.7.0.
+  # = {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?)$"}
+  memory: "auto"
   # The part of `memory` that buffers downloads. "auto" is 32Mi per CPU from 128Mi, within a quarter of `memory`, and requests 64Mi.
   # = {"type": "string", "pattern": "^(auto|[0-9]+([.][0-9]+)?[MGT]i?)$"}
   buffers: "auto"
@@ -87,11 +96,14 @@ node:
   cpu: "250m"
   # Resource requests and limits, merged over those computed from `cpu`, `memory`, `buffers` and `dram`.
   resources: {}
+  # Run larder-node in the host's network, for its full speed and all of its interfaces. It then takes the ports 7069, 7071, 7072 and
+  # 7079 of each node, where no NetworkPolicy protects them.
+  hostNetwork: false
   # Node label whose value selects an entry of `pools`.
   poolLabel: "node.kubernetes.io/instance-type"
   # Settings for node pools, by a name of your choice. `values` lists the pool's values of `poolLabel`. A pool can override
-  # disks, retiredDisks, keepFree, dram, memory, buffers, cpu, resources and without. A pool with its own `label` is selected by that
-  # instead, and goes before those of `poolLabel`.
+  # disks, localDisks, localDiskSize, retiredDisks, keepFree, dram, memory, buffers, cpu, resources, hostNetwork and without. A pool
+  # with its own `label` is selected by that instead, and goes before those of `poolLabel`.
   pools: {}
   # Host directories that `file` sources may use. Anyone who can create a Dataset can read what uid 65532 can read there.
   # = {"maxItems": 16, "items": {"pattern": "^(/[^/]+)+$"}}
@@ -324,9 +336,9 @@ master:
   # Size of each master's volume. A million files take about 50 MB for each completely different version, and a
   # million written files up to 500 MB. It can be raised later if the StorageClass allows expansion.
   storage: "10Gi"
-  # Resource requests and limits of each master. With writable Datasets, request 600Mi for each of them, up to one for
-  # each master, however many files they have.
-  resources: {"requests": {"cpu": "50m", "memory": "128Mi"}, "limits": {"memory": "6Gi"}}
+  # Resource requests and limits of each master. The memory request is 768Mi unless you set it, or 128Mi in an installation from
+  # before 0.7.0. That suits one writable Dataset of any size; add 600Mi for each further one, up to one for each master.
+  resources: {"requests": {"cpu": "50m"}, "limits": {"memory": "6Gi"}}
   # Keep the metadata in the format of the previous release after an upgrade, so that a rollback stays possible. The features
   # that need the new format stay off until this is false.
   holdFormat: false

@@ -249,7 +249,8 @@ static int run(const struct command *self, int argc, char **argv)
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
 	status = operand_resolve(&v.o.instance, &v.o.operand,
-				 self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0);
+				 (self->operands[0] ? OPERAND_NEEDED | OPERAND_COMMIT : 0) |
+					 (is_command(self, "du") ? OPERAND_WHEN : 0));
 	if (status >= 0)
 		return status;
 	if (v.o.operand && (r = (is_command(self, "du") ? dataset_ref_parse_at : dataset_ref_parse)(

@@ -4,13 +4,17 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/commands/job_watch.h"
 #include "cli/moment.h"
 #include "cli/when.h"
 #include "common/base/clock.h"
+#include "common/base/text.h"
 #include "common/dataset/dataset.h"
 #include "common/message.h"
+
+#define NEEDS_TIME "undelete needs a time at which the files existed, like --at \"10m ago\" or PATH@yesterday"
 
 struct copy_operand {
 	char text[DATASET_FULL_MAX + PATH_MAX + 2], path[PATH_MAX];
@@ -43,7 +47,8 @@ static int read_copy_operand(struct common_options *o, const char *operand, stru
 	    snprintf(relative, sizeof relative, "./%s", operand) < (int)sizeof relative)
 		operand = relative;
 	ret->names_directory = *operand && operand[strlen(operand) - 1] == '/';
-	int status = operand_resolve(&instance, &operand, OPERAND_NEEDED);
+	int status =
+		operand_resolve(&instance, &operand, OPERAND_NEEDED | (ret->takes_when ? OPERAND_WHEN : 0));
 	if (status >= 0)
 		return status;
 	(void)snprintf(ret->text, sizeof ret->text, "%s", operand);
@@ -137,30 +142,33 @@ static int undelete(const struct command *self, int argc, char **argv)
 	struct copy_operand from = {0}, to = {0};
 	struct common_options o;
 	struct err err = {0};
-	int64_t at_ns;
+	int64_t at_ns = 0;
 	int status = common_options_read(self, argc, argv, 1, 1, &o);
 
 	if (status >= 0)
 		return status;
-	if (!o.at)
-		return refuse("undelete needs a time at which the files existed, like --at \"10m ago\"");
-	int r = when_read_time(o.at, &at_ns, &err);
+	from.takes_when = !o.at; /* beside --at, an "@" is part of the name */
+	int r = o.at ? when_read_time(o.at, &at_ns, &err) : 0;
 	if (r)
 		return command_fail(EXIT_USAGE, &err, r);
+	if (!o.at && !strchr(o.operand, '@'))
+		return refuse(NEEDS_TIME);
 	if ((status = read_copy_operand(&o, o.operand, &from)) >= 0 ||
 	    (o.to && (status = read_copy_operand(&o, o.to, &to)) >= 0))
 		return status;
+	if (!o.at && !*from.ref.when)
+		return refuse(NEEDS_TIME);
+	if (!o.at && (r = when_read_time(from.ref.when, &at_ns, &err)) != 0)
+		return command_fail(EXIT_USAGE, &err, r);
+	*from.ref.when = '\0';
 	Larder__V1__CopySpec copy = copy_spec(&o, from.path, o.to ? &to : NULL);
 	copy.at_ns = at_ns;
 	return run(&o, &from.ref, &copy, NULL);
 }
 
-const struct command undelete_command = {"undelete",
-					 "DATASET:/PATH --at TIME",
-					 "bring files back from the versions of a bucket",
-					 undelete,
-					 NULL,
-					 0};
+const struct command undelete_command = {
+	"undelete", "DATASET@TIME:/PATH", "bring files back from the versions of a bucket", undelete, NULL,
+	0};
 
 /* ---- snapshots ---- */
 
@@ -192,7 +200,11 @@ static int find_action(const struct common_options *o, const struct action **ret
 	if (o->operand_count - 1 < a->least || o->operand_count - 1 > a->most)
 		return err_set(err, -EINVAL, "usage: larder snapshot %s %s", a->name, a->operands);
 	*ret = a;
-	const char *option = o->path ? "--path" : o->merge ? "--merge" : o->dry_run ? "--dry-run" : NULL;
+	const char *option = o->path      ? "--path"
+			     : o->merge   ? "--merge"
+			     : o->dry_run ? "--dry-run"
+			     : o->to      ? "--to"
+					  : NULL;
 	return option && !a->restores
 		       ? err_set(err, -EINVAL, "%s is only for larder snapshot restore", option)
 		       : 0;
@@ -233,14 +245,50 @@ static int restore(struct common_options *o, struct dataset_ref *dataset, Larder
 {
 	struct copy_operand to = {0};
 	char path[PATH_MAX];
-	int status = o->more[2] ? read_copy_operand(o, o->more[2], &to) : -1;
+	const char *target = o->to ? o->to : o->more[2];
 
+	if (o->to && o->more[2])
+		return refuse("give the target either as the last argument or with --to");
+	int status = target ? read_copy_operand(o, target, &to) : -1;
 	if (status >= 0)
 		return status;
 	if (!clean_path(o->path ? o->path : "", path))
 		return refuse("a path is too long");
-	Larder__V1__CopySpec copy = copy_spec(o, path, o->more[2] ? &to : NULL);
+	Larder__V1__CopySpec copy = copy_spec(o, path, target ? &to : NULL);
 	return run(o, dataset, &copy, snapshot);
+}
+
+/* Rewrites DATASET@NAME[:/PATH], MOUNT@NAME and DATASET @NAME as DATASET NAME [--path PATH]. Returns -1, or the exit status. */
+static int split_snapshot_name(struct common_options *o)
+{
+	static struct dataset_ref ref;
+	static char dataset[PATH_MAX];
+	const char *word = o->more[0], *at = word ? strrchr(word, '@') : NULL, *name;
+
+	if (o->more[1] && *o->more[1] == '@') {
+		o->more[1]++;
+		return -1;
+	}
+	if (!at || strcmp(o->operand, "create") == 0)
+		return -1;
+	if (!strstr(word, "://") && dataset_ref_parse_at(word, &ref, NULL) == 0 && *ref.when) {
+		at = strchr(word, '@');
+		name = ref.when;
+	} else if (strchr(at, '/') || (at != word && !strstr(word, "://") &&
+				       (!strchr("/.", *word) || access(word, F_OK) == 0))) {
+		return -1;
+	} else {
+		name = at + 1;
+	}
+	if (o->more[2] || (*ref.when && *ref.path && o->path))
+		return refuse("usage: larder snapshot restore DATASET@NAME[:/PATH] [TARGET:/DIR]");
+	(void)snprintf(dataset, sizeof dataset, "%.*s", (int)(at - word), word);
+	o->path = *ref.when && *ref.path ? ref.path : o->path;
+	o->more[2] = o->more[1];
+	o->more[1] = text_after(name, "snapshot=") ? text_after(name, "snapshot=") : name;
+	o->more[0] = *dataset ? dataset : NULL;
+	o->operand_count++;
+	return -1;
 }
 
 static int snapshot(const struct command *self, int argc, char **argv)
@@ -252,7 +300,7 @@ static int snapshot(const struct command *self, int argc, char **argv)
 	struct err err = {0};
 	int r, status = common_options_read(self, argc, argv, 1, 4, &o);
 
-	if (status >= 0)
+	if (status >= 0 || (status = split_snapshot_name(&o)) >= 0)
 		return status;
 	if ((r = find_action(&o, &a, &err)) != 0)
 		return command_fail(EXIT_USAGE, &err, r);
@@ -276,7 +324,8 @@ const struct command snapshot_command = {
 	"  list [DATASET [NAME]]               show the snapshots\n"
 	"  verify DATASET NAME                 read and check every copy\n"
 	"  delete DATASET NAME                 delete the snapshot and its copies\n"
-	"  restore DATASET NAME [TARGET:/DIR]  create its files where they were, or in DIR",
+	"  restore DATASET NAME [TARGET:/DIR]  create its files where they were, or in DIR\n\n"
+	"DATASET@NAME stands for DATASET NAME, and DATASET@NAME:/PATH adds --path.",
 	snapshot,
 	NULL,
 	0};

@@ -133,9 +133,8 @@ bool copy_print_refusal(const Larder__V1__JobSpec *spec, const char *instance,
 {
 	if (!is_refused(p))
 		return false;
-	term_line(
-		stderr,
-		"larder: nothing was written, because the target has entries from another moment; choose another target:");
+	term_line(stderr, "larder: nothing was written, because the target has entries from another moment; "
+			  "add --merge to write only the missing files, or choose another target:");
 	print_other_command(spec, instance, p->copy->target);
 	return true;
 }
@@ -244,6 +243,21 @@ const char *copy_resume_advice(const Larder__V1__JobSpec *spec)
 	return "run the command again; it starts over";
 }
 
+static void print_planned_paths(const Larder__V1__JobProgress *p)
+{
+	const Larder__V1__CopyCounts *c = p->copy;
+	uint64_t all = p->objects_total - c->planned_existing;
+	char count[HUMAN_COUNT_MAX];
+
+	for (size_t i = 0; i < c->n_planned_paths; i++) {
+		(void)fputs("+ /", stdout);
+		term_text(stdout, c->planned_paths[i].data, c->planned_paths[i].len);
+		(void)putchar('\n');
+	}
+	if (c->n_planned_paths && all > c->n_planned_paths)
+		(void)printf("and %s more\n", human_count(all - c->n_planned_paths, count));
+}
+
 void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgress *p)
 {
 	if (is_action(spec, LARDER__V1__SNAPSHOT_SPEC__ACTION__LIST)) {
@@ -257,6 +271,7 @@ void copy_print_end(const Larder__V1__JobSpec *spec, const Larder__V1__JobProgre
 	if (is_refused(p))
 		return;
 	if (spec->copy && spec->copy->dry_run && p->copy) {
+		print_planned_paths(p);
 		print_plan(stdout, strcmp(activity(spec), "restoring") == 0 ? "would restore" : "would copy",
 			   p);
 		print_notes(spec, p);

@@ -99,7 +99,8 @@ int job_command(const struct command *self, int argc, char **argv)
 	struct dataset_ref ref;
 	struct path_list list = {.count = 0};
 	struct err err = {0};
-	int status = dataset_options_read(self, argc, argv, OPERAND_NEEDED, &o);
+	int status = dataset_options_read(
+		self, argc, argv, OPERAND_NEEDED | (strcmp(self->name, "load") == 0 ? OPERAND_WHEN : 0), &o);
 
 	if (status >= 0)
 		return status;

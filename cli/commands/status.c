@@ -441,6 +441,8 @@ static void print_node(const Larder__V1__NodeStatus *n)
 			  n->drain_waits_for);
 	else if (n->draining)
 		(void)puts("  draining: larder drain tells when the node can be stopped");
+	for (size_t i = 0; i < n->n_advice; i++)
+		term_line(stdout, "  warning: %s; %s", n->advice[i]->message, n->advice[i]->remedy);
 	print_rdma(n);
 	if (n->listen_error[0])
 		term_line(stdout, "  warning: cannot listen for peers: %s", n->listen_error);

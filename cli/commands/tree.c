@@ -46,7 +46,8 @@ static int tree_open(struct tree *t, const struct command *self, int argc, char 
 {
 	char name[NAME_LABEL_MAX + 1];
 	struct err err = {0};
-	int status = dataset_options_read(self, argc, argv, OPERAND_NEEDED | OPERAND_COMMIT, &t->o);
+	int status =
+		dataset_options_read(self, argc, argv, OPERAND_NEEDED | OPERAND_COMMIT | OPERAND_WHEN, &t->o);
 
 	t->client = NULL;
 	if (status >= 0)

@@ -206,7 +206,7 @@ static int ask_versions(void *ctx, struct rpc_client *c, struct err *err)
 	ProtobufCMessage *m;
 
 	/* A path in a mount selects its Dataset if that has versions of its own. */
-	if ((q->names_file && *q->ref.path) || (why && (q->ref.has_path || q->is_in_mount)))
+	if (q->names_file || (why && (q->ref.has_path || q->is_in_mount)))
 		return ask_file_versions(q, c, err);
 	if (why && !q->o.json) {
 		term_line(stdout, "%s/%s %s, so it has no versions; for those of its bucket, write %s/%s:/",
@@ -382,15 +382,35 @@ static int read_versions(struct comparison *q, struct err *err)
 	return status;
 }
 
+/* Whether @word is a path or a URL. */
+static bool is_place(const char *word)
+{
+	return *word == '/' || *word == '.' || strstr(word, "://");
+}
+
 /* DATASET@WHEN[:/PATH] [DATASET[@WHEN][:/PATH]]. A side without a path has that of the other. */
 static int read_states(struct comparison *q, struct err *err)
 {
-	int r = dataset_ref_parse_at(q->o.operand, &q->refs[0], err);
+	static char texts[2][2 * PATH_MAX], instance[NAME_LABEL_MAX + 1];
+	const char *words[] = {q->o.operand, q->o.more[0]};
+	int r = 0;
 
-	q->refs[1] = q->refs[0];
-	*q->refs[1].when = '\0';
-	if (!r && q->o.more[0])
-		r = dataset_ref_parse_at(q->o.more[0], &q->refs[1], err);
+	for (int i = 0; !r && i < 2 && words[i]; i++) {
+		const char *found = q->o.instance;
+		int status = is_place(words[i]) ? operand_resolve(&found, &words[i], OPERAND_WHEN) : -1;
+
+		if (status >= 0)
+			return status;
+		if (found && !q->o.instance && snprintf(instance, sizeof instance, "%s", found) > 0)
+			q->o.instance = instance;
+		(void)snprintf(texts[i], sizeof texts[i], "%s",
+			       words[i]); /* operand_resolve() reuses its memory */
+		r = dataset_ref_parse_at(texts[i], &q->refs[i], err);
+	}
+	if (!words[1]) {
+		q->refs[1] = q->refs[0];
+		*q->refs[1].when = '\0';
+	}
 	for (int i = 0; !r && i < 2; i++)
 		if (!q->refs[i].has_path)
 			q->refs[i].path = q->refs[!i].path;
@@ -401,6 +421,8 @@ static bool names_state(const char *word)
 {
 	struct dataset_ref ref;
 
+	if (word && is_place(word) && strchr(word, '@') && !strchr(strrchr(word, '@'), '/'))
+		return true;
 	return word && dataset_ref_parse_at(word, &ref, NULL) == 0 && (*ref.when || strstr(word, ":/"));
 }
 

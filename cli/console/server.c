@@ -217,9 +217,15 @@ static enum MHD_Result send_listing(struct server *s, struct MHD_Connection *c, 
 	if (dataset_ref_parse_name(value_of(c, MHD_GET_ARGUMENT_KIND, "dataset"), &where, &err))
 		return refuse(c, MHD_HTTP_BAD_REQUEST, err.text);
 	(void)snprintf(name, sizeof name, "%s/%s", where.namespace_, where.name);
-	if (!access_key_allows(&s->config->scope, name) || !access_key_allows(key, name))
-		return refuse(c, MHD_HTTP_FORBIDDEN, "you may not read this dataset");
 	where.path = value_of(c, MHD_GET_ARGUMENT_KIND, "path");
+	CLEANUP(free_str) char *directory = mem_printf("%s/", where.path);
+	if (!directory || !access_key_allows(&s->config->scope, name) ||
+	    !(of_snapshots ? access_key_allows(key, name)
+			   : access_key_allows_path(key, name, directory, false)))
+		return refuse(c, MHD_HTTP_FORBIDDEN,
+			      access_key_allows_path(key, name, NULL, false)
+				      ? "you may read only some directories of this dataset"
+				      : "you may not read this dataset");
 	int r;
 	if (atomic_fetch_add(&s->listings, 1) >= LISTINGS_MAX)
 		r = err_set(&err, -EBUSY, "%u other listings are still waiting; try again later",

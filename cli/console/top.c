@@ -11,6 +11,7 @@
 
 #include "cli/console/view.h"
 #include "cli/output/terminal.h"
+#include "common/base/clock.h"
 #include "common/base/human.h"
 #include "common/base/mem.h"
 #include "common/base/quantity.h"
@@ -144,6 +145,10 @@ static void print_problem(const cJSON *p, int width)
 {
 	term_line(stdout, "%-*s %s", width, json_text(p, json_text(p, "dataset")[0] ? "dataset" : "node"),
 		  json_text(p, "message"));
+	int64_t left_s = (int64_t)(json_number(p, "retry_ms") / 1000) - clock_wall_ns() / NS_PER_S;
+	if (left_s > 0)
+		term_line(stdout, "%*s next try in %s", width, "",
+			  human_seconds((uint64_t)left_s, (char[16]){0}));
 	if (json_number(p, "similar"))
 		term_line(stdout, "%*s and %" PRIu64 " similar", width, "", json_number(p, "similar"));
 	if (json_text(p, "remedy")[0])

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "common/base/mem.h"
 #include "common/base/text.h"
 
 #define RATE_WINDOW_MS_MAX 3700000 /* just over the longest --interval */
@@ -134,7 +135,8 @@ void view_derive(cJSON *overview, const cJSON *before)
 
 	for (cJSON *d = first_of(overview, "datasets"); d; d = d->next) {
 		uint64_t read = json_number(d, "read_bytes");
-		set_number(d, "saved_bytes", minus(read, json_number(d, "store_bytes")));
+		bool has_store = !json_is(d, "mode", "Scratch") && !json_is(d, "mode", "Cache");
+		set_number(d, "saved_bytes", has_store ? minus(read, json_number(d, "store_bytes")) : 0);
 		if (read)
 			set_number(d, "hit_percent", hit_percent(read, missed_bytes(d)));
 		add_sizing(d);
@@ -159,6 +161,44 @@ static void keep_allowed(cJSON *overview, const char *list, const char *field, c
 		if (!dataset[0] || !access_key_allows(key, dataset))
 			cJSON_Delete(cJSON_DetachItemViaPointer(cJSON_GetObjectItem(overview, list), item));
 	}
+}
+
+/* The directories of @dataset that @key names, as a list that the caller owns. */
+static cJSON *directories_of(const struct access_key *key, const char *dataset)
+{
+	cJSON *list = cJSON_CreateArray();
+
+	for (const char *at = key->datasets; at && *(at += strspn(at, ", ")); at += strcspn(at, ", ")) {
+		const char *rest = text_after(at, dataset);
+		CLEANUP(free_str)
+		char *directory =
+			rest && *rest == '/' ? mem_strndup(rest + 1, strcspn(rest + 1, ":, ")) : NULL;
+
+		if (directory)
+			(void)!json_put(list, NULL, json_make("$s", directory));
+	}
+	return list;
+}
+
+/* Of a dataset in which the key opens only directories, it sees no figures: they include the files of others. */
+static void keep_allowed_datasets(cJSON *overview, const struct access_key *key)
+{
+	CLEANUP(json_free) cJSON *in_part = cJSON_CreateArray();
+
+	json_for_each (d, json_at(overview, "datasets")) {
+		const char *name = json_text(d, "name");
+
+		if (access_key_allows(key, name) || !access_key_allows_path(key, name, NULL, false))
+			continue;
+		CLEANUP(json_free) cJSON *directories = directories_of(key, name);
+		(void)!json_put(in_part, NULL,
+				json_make("{'name':$s,'phase':$s,'mode':$s,'directories':$j}", name,
+					  json_text(d, "phase"), json_text(d, "mode"), directories));
+	}
+	keep_allowed(overview, "datasets", "name", key);
+	while (json_first(in_part))
+		(void)!json_put(cJSON_GetObjectItem(overview, "datasets"), NULL,
+				cJSON_DetachItemFromArray(in_part, 0));
 }
 
 static bool is_in(const char *dataset, const char *namespace_)
@@ -199,7 +239,7 @@ static void add_up(cJSON *sum, const cJSON *item, const char *const *names, size
 void view_filter(cJSON *overview, const struct access_key *key)
 {
 	if (key && (key->namespace_ || key->datasets)) {
-		keep_allowed(overview, "datasets", "name", key);
+		keep_allowed_datasets(overview, key);
 		keep_allowed(overview, "jobs", "dataset", key);
 		keep_allowed(overview, "gateway", "dataset", key);
 		keep_own_workloads(overview, key);

@@ -76,14 +76,14 @@ int browser_ask(const struct words *w, const char *home, const struct target *t,
 	CLEANUP(text_wipe) char *request = format_request(t, token, args);
 	CLEANUP(free_str)
 	char *url = mem_printf("/api/v1/namespaces/%s/services/https:" BROWSER_NAME ":443/proxy/run", home);
-	const struct kubectl_call call = {.args = {"create", "--raw", url, "--filename=-"},
-					  .input = request,
-					  .lasts = true,
-					  .timeout_ns = w->verb == VERB_profile || w->verb == VERB_flush ||
-									w->verb == VERB_doctor ||
-									words_is_copy(w->verb)
-								? LONG_TIMEOUT_NS
-								: TIMEOUT_NS};
+	const struct kubectl_call call = {
+		.args = {"create", "--raw", url, "--filename=-"},
+		.input = request,
+		.lasts = true,
+		.timeout_ns = w->verb == VERB_profile || w->verb == VERB_load || w->verb == VERB_flush ||
+					      w->verb == VERB_doctor || words_is_copy(w->verb)
+				      ? LONG_TIMEOUT_NS
+				      : TIMEOUT_NS};
 	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;
 	if (r)
 		return r == -EACCES

@@ -341,6 +341,9 @@ void findings_cache_nodes(struct findings *f, const cJSON *cache_nodes)
 			add(f, "warning", "orphans", name,
 			    "has written data that the masters do not know, which blocks a drain and helm uninstall",
 			    "Run larder pending in the larder-node pod there, and save or discard each orphan.");
+		json_for_each (advice, json_at(status, "advice"))
+			add(f, "warning", "sizes", name, json_text(advice, "message"),
+			    json_text(advice, "remedy"));
 		if (condition_holds(status, "Unguarded"))
 			add_condition(f, "failed", "guards", name, condition_find(status, "Unguarded"));
 		if (condition_holds(status, "OperatorBlocked"))

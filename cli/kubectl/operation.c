@@ -153,6 +153,36 @@ static int put_ttl(cJSON *spec, const struct words *w, struct err *err)
 	return put(spec, "ttlAfterFinished", json_make("$s", text), err);
 }
 
+/* Puts @prefix and a slash before each item of @list. */
+static bool put_below(cJSON *list, const char *prefix)
+{
+	for (cJSON *item = list ? list->child : NULL; item; item = item->next) {
+		CLEANUP(free_str)
+		char *path = mem_printf("%s/%s", prefix, item->valuestring + strspn(item->valuestring, "/"));
+
+		if (!path || !cJSON_SetValuestring(item, path))
+			return false;
+	}
+	return true;
+}
+
+int operation_aim_at(cJSON *object, const char *dataset, const char *directory, struct err *err)
+{
+	cJSON *spec = cJSON_GetObjectItemCaseSensitive(object, "spec");
+	cJSON *globs = cJSON_GetObjectItemCaseSensitive(spec, "paths"),
+	      *list = cJSON_GetObjectItemCaseSensitive(spec, "list");
+	CLEANUP(free_str) char *literal = glob_escape(directory);
+	int r = put(spec, "dataset", json_make("$s", dataset), err);
+
+	if (r || !*directory)
+		return r;
+	if (!globs && !list)
+		return put_path(spec, "list", directory, err);
+	return literal && put_below(globs, literal) && put_below(list, directory)
+		       ? 0
+		       : err_set(err, -ENOMEM, "out of memory");
+}
+
 int operation_make(const struct words *w, const struct path_list *list, cJSON **ret, struct err *err)
 {
 	char prefix[NAME_LABEL_MAX + 2];

@@ -15,6 +15,10 @@
 MUST_CHECK int operation_make(const struct words *w, const struct path_list *list, cJSON **ret,
 			      struct err *err);
 
+/* Makes such an object for a claim one for its @dataset, and only for the claim's @directory there ("": all). 0, or -errno with a
+ * message. */
+MUST_CHECK int operation_aim_at(cJSON *object, const char *dataset, const char *directory, struct err *err);
+
 /* "dataload" or "dataevict", as kubectl takes it. */
 const char *operation_kind(const cJSON *object);
 

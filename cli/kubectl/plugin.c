@@ -51,21 +51,6 @@ const char *plugin_scope(const struct words *w)
 	return w->given[WORD_ALL_NAMESPACES] ? KUBECTL_ALL : w->namespace_;
 }
 
-/* Returns the name in @names of the Dataset that a StorageClass created for the claim named w->dataset, or NULL. */
-static const char *dataset_of_claim(const struct words *w, const char *const *names, size_t count)
-{
-	const struct kubectl_call call = {.namespace_ = w->namespace_,
-					  .args = {"get", "persistentvolumeclaims", w->dataset}};
-	CLEANUP(cJSON_Delete) cJSON *claim = NULL;
-	struct err ignored = {0};
-
-	if (count && kubectl_json(w, &call, &claim, &ignored) == 0)
-		for (size_t i = 0; i < count; i++)
-			if (json_is(claim, "spec.volumeName", names[i]))
-				return names[i];
-	return NULL;
-}
-
 static int no_dataset(const struct words *w, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *all = NULL;
@@ -76,11 +61,7 @@ static int no_dataset(const struct words *w, struct err *err)
 		json_for_each (dataset, all)
 			if (count < LENGTH(names))
 				names[count++] = json_text(dataset, "metadata.name");
-	const char *meant = dataset_of_claim(w, names, count);
-	if (meant)
-		return err_set(err, -ENOENT, "\"%s\" is a claim; use the name of its dataset, %.63s",
-			       w->dataset, meant);
-	meant = count ? nearest_word(w->dataset, names, count) : NULL;
+	const char *meant = count ? nearest_word(w->dataset, names, count) : NULL;
 	if (meant)
 		return err_set(err, -ENOENT,
 			       "there is no dataset \"%s\" in the namespace %s; did you mean \"%.63s\"?",
@@ -135,6 +116,34 @@ static bool volume_agrees(const struct words *w, const struct target *t)
 	       strcmp(json_text(volume, "spec.csi.volumeAttributes." VOLUME_SUB_PATH), t->directory) == 0;
 }
 
+/* -ENOENT, and @err stays, if @name is no claim. */
+static int find_claim(const struct words *w, const char *namespace_, const char *name, struct target *ret,
+		      struct err *err)
+{
+	if (!plugin_claim(w, namespace_, name, ret))
+		return -ENOENT;
+	if (strcmp(ret->namespace_, ret->tenant) == 0 || volume_agrees(w, ret))
+		return 0;
+	return err_set(
+		err, -EACCES,
+		"claim %s is in Dataset %s/%s, so this needs permission to get its PersistentVolume, and the edit role there",
+		name, ret->namespace_, ret->name);
+}
+
+int plugin_dataset_or_claim(const struct words *w, struct words *ret_named, struct target *ret_target,
+			    cJSON **ret, struct err *err)
+{
+	int r = plugin_dataset(w, ret, err);
+
+	*ret_named = *w;
+	(void)target_of_name(r ? "" : json_text(*ret, "metadata.namespace"), w->dataset, ret_target);
+	if (r != -ENOENT || (r = find_claim(w, w->namespace_, w->dataset, ret_target, err)) != 0)
+		return r;
+	memcpy(ret_named->namespace_, ret_target->namespace_, sizeof ret_named->namespace_);
+	memcpy(ret_named->dataset, ret_target->name, sizeof ret_named->dataset);
+	return plugin_dataset(ret_named, ret, err);
+}
+
 int plugin_find_target(const struct words *w, const char *namespace_, const char *name, struct target *ret,
 		       struct err *err)
 {
@@ -146,14 +155,7 @@ int plugin_find_target(const struct words *w, const char *namespace_, const char
 	int r = plugin_dataset(&named, &dataset, err);
 	if (!r)
 		(void)target_of_name(json_text(dataset, "metadata.namespace"), name, ret);
-	if (r != -ENOENT || !plugin_claim(w, namespace_, name, ret))
-		return r;
-	if (strcmp(ret->namespace_, ret->tenant) == 0 || volume_agrees(w, ret))
-		return 0;
-	return err_set(
-		err, -EACCES,
-		"claim %s is in Dataset %s/%s, so this needs permission to get its PersistentVolume, and the edit role there",
-		name, ret->namespace_, ret->name);
+	return r == -ENOENT ? find_claim(w, namespace_, name, ret, err) : r;
 }
 
 int plugin_driver(const struct words *w, cJSON **ret, struct err *err)

@@ -12,6 +12,8 @@
 int plugin_create(const struct words *w);
 int plugin_status(const struct words *w);
 int plugin_ls(const struct words *w);
+int plugin_stat(const struct words *w);
+int plugin_cat(const struct words *w);
 int plugin_where(const struct words *w);
 int plugin_du(const struct words *w);
 int plugin_versions(const struct words *w);
@@ -62,6 +64,14 @@ bool plugin_claim(const struct words *w, const char *namespace_, const char *nam
  * annotations, so they count only within its namespace, or if its PersistentVolume agrees. Errors as for plugin_dataset(). */
 MUST_CHECK int plugin_find_target(const struct words *w, const char *namespace_, const char *name,
 				  struct target *ret, struct err *err);
+
+/* As plugin_dataset(), but a claim stands for its Dataset, as in plugin_find_target(). *ret_named is @w for that Dataset, and
+ * @ret_target has the claim's directory. */
+MUST_CHECK int plugin_dataset_or_claim(const struct words *w, struct words *ret_named,
+				       struct target *ret_target, cJSON **ret, struct err *err);
+
+/* kubectl larder load DATASET@WHEN. Returns the exit status. */
+int plugin_load_earlier(const struct words *w);
 
 /* Waits until the writes to a claim are in the store. Returns the exit status. */
 int plugin_flush_claim(const struct words *w, const struct target *t);

@@ -44,7 +44,8 @@ static int add_all(struct arguments *a, const struct words *w, const struct targ
 	if (w->action)
 		add(a, mem_strdup(w->action));
 	/* Only `create` takes a directory, such as that of a claim. */
-	bool is_whole = w->action && !w->path_count && (!t->directory[0] || strcmp(w->action, "create") != 0);
+	bool is_whole = w->action && !w->path_count && !*w->when &&
+			(!t->directory[0] || strcmp(w->action, "create") != 0);
 	add(a, is_whole ? mem_printf("%s/%s", t->namespace_, t->name)
 			: target_path(t, w->path_count ? w->paths[0] : ""));
 	if (w->snapshot)
@@ -61,6 +62,8 @@ int plugin_cp(const struct words *w)
 	int r = plugin_find_target(w, w->namespace_, w->dataset, &t, &err);
 
 	t.when = w->when;
+	if (w->action && *w->when) /* a path is then one in the snapshot */
+		*t.directory = '\0';
 	if (!r)
 		r = add_all(&a, w, &t, &err);
 	if (!r)

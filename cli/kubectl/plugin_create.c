@@ -342,12 +342,8 @@ int plugin_create(const struct words *w)
 		return print_without_keys(list);
 	if (r || (r = create_all(w, json_at(list, "items"), &err)) != 0)
 		return plugin_fail(EXIT_FAILED, &err, r);
-	if (waits && w->given[WORD_REPLACE_KEYS]) {
-		if (!w->json)
-			term_line(stderr, "waiting until the nodes have the keys, to test them with a sync");
-		(void)sleep(SECRET_DELAY_S);
+	if (waits && w->given[WORD_REPLACE_KEYS]) /* the operator reads the Secret before it starts a sync */
 		return plugin_sync(w);
-	}
 	if (waits && (r = await_ready(w, &err)) != 0)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	if (w->json) {

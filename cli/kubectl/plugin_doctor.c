@@ -198,11 +198,10 @@ static int check_store(const struct words *w)
 	char name[2 * NAME_LABEL_MAX + 2];
 	struct err err = {0};
 
-	int r = plugin_dataset(w, &dataset, &err);
-	const char *namespace_ = json_text(dataset, "metadata.namespace");
-	(void)snprintf(name, sizeof name, "%.63s/%s", namespace_, w->dataset);
+	struct words named;
 	struct target t;
-	(void)target_of_name(namespace_, w->dataset, &t);
+	int r = plugin_dataset_or_claim(w, &named, &t, &dataset, &err);
+	(void)snprintf(name, sizeof name, "%s/%s", t.namespace_, t.name);
 	if (r || (r = plugin_ask_node(w, &t, (const char *[]){"doctor", name, "--output=json", NULL},
 				      &reports, &err)) != 0)
 		return plugin_fail(EXIT_FAILED, &err, r);

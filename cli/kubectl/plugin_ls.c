@@ -86,7 +86,7 @@ struct command_line {
 static int command_line_init(struct command_line *c, const struct words *w, const struct target *t)
 {
 	bool has_versions = w->verb == VERB_tag || (w->verb == VERB_diff && !*w->when);
-	bool has_path = w->path_count || *t->directory || (w->verb == VERB_versions && *t->volume);
+	bool has_path = w->path_count || *t->directory;
 	bool has_two_states = *w->later && !has_path; /* as FROM and TO, which larder-browser takes */
 	bool is_whole = has_versions || has_two_states || w->verb == VERB_lost ||
 			(w->verb == VERB_versions && !has_path);
@@ -123,11 +123,17 @@ static void print_line(const struct words *w, const char *line, size_t len)
 static int run_in(const struct words *w, const char *home, const cJSON *pod, const struct command_line *c,
 		  struct err *err)
 {
-	const struct kubectl_call call = plugin_exec(home, pod, c->args);
+	struct kubectl_call call = plugin_exec(home, pod, c->args);
 	CLEANUP(kubectl_free) struct kubectl *k = NULL;
 	const char *line;
 	size_t len;
 
+	if (w->verb == VERB_cat) { /* its bytes pass unchanged */
+		CLEANUP(free_str) char *nothing = NULL;
+
+		call.output_fd = &(const int){STDOUT_FILENO};
+		return kubectl_text(w, &call, &nothing, err);
+	}
 	if (c->output)
 		return kubectl_text(w, &call, c->output, err);
 	int r = w->given[WORD_SAVE] ? save_from(w, home, pod, c->what, err) : 0;
@@ -190,7 +196,8 @@ static int run_by_browser(const struct words *w, const char *home, const struct 
 static int run(const struct words *w, const struct target *t, const struct command_line *c, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *driver = NULL;
-	bool needs_exec = w->given[WORD_SAVE] || w->given[WORD_NODE] || w->verb == VERB_bench;
+	bool needs_exec =
+		w->given[WORD_SAVE] || w->given[WORD_NODE] || w->verb == VERB_bench || w->verb == VERB_cat;
 
 	int r = w->given[WORD_LARDER_NAMESPACE] ? 0 : plugin_driver(w, &driver, err);
 	if (r && r != -EACCES && r != -ENOENT)
@@ -269,27 +276,65 @@ int plugin_flush_claim(const struct words *w, const struct target *t)
 
 static bool reads_paths(const struct words *w)
 {
-	return w->verb == VERB_ls || w->verb == VERB_where || w->verb == VERB_du ||
-	       w->verb == VERB_versions || (w->verb == VERB_diff && *w->when);
+	return w->verb == VERB_ls || w->verb == VERB_stat || w->verb == VERB_where || w->verb == VERB_du ||
+	       (w->verb == VERB_diff && *w->when);
+}
+
+static int find_and_list(const struct words *w, struct err *err)
+{
+	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
+	struct words named;
+	struct target t;
+	int r = plugin_dataset_or_claim(w, &named, &t, &dataset, err);
+
+	if (!r) /* a Dataset may be waiting for the tag that its spec names */
+		r = w->verb == VERB_tag || w->verb == VERB_versions ? 0 : check_listed(dataset, err);
+	/* A guest may read neither that Dataset nor the volume, and larder-browser checks its claim. A tenant can edit a claim's
+	 * annotations, so unchecked they must not steer an administrator's command that deletes. */
+	else if (r == -EACCES && *t.volume && (reads_paths(w) || w->verb == VERB_versions))
+		r = 0;
+	if (r)
+		return r;
+	if (*t.directory && w->verb == VERB_lost && w->given[WORD_REMOVE_LOST])
+		return err_set(
+			err, -EINVAL,
+			"lost --remove acts on all of Dataset %s/%s, of which claim %s is one directory; name the Dataset",
+			t.namespace_, t.name, w->dataset);
+	if (w->verb == VERB_versions && *t.volume && !w->path_count && json_at(dataset, "spec.write"))
+		named.paths[named.path_count++] = ""; /* it has only those of its bucket */
+	t.when = w->when;
+	return list(&named, &t, err);
 }
 
 int plugin_ls(const struct words *w)
 {
-	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
 	struct err err = {0};
-	struct target t;
-	int r = plugin_dataset(w, &dataset, &err);
+	int r = find_and_list(w, &err);
 
-	(void)target_of_name(json_text(dataset, "metadata.namespace"), w->dataset, &t);
-	if (!r) /* a Dataset may be waiting for the tag that its spec names */
-		r = w->verb == VERB_tag || w->verb == VERB_versions ? 0 : check_listed(dataset, &err);
-	/* A tenant can edit a claim's annotations, so they must not steer an administrator's command that deletes. */
-	else if (r == -ENOENT && reads_paths(w) && plugin_claim(w, w->namespace_, w->dataset, &t))
-		r = 0;
-	t.when = w->when;
-	if (!r)
-		r = list(w, &t, &err);
 	return r ? plugin_fail(EXIT_FAILED, &err, r) : EXIT_GOOD;
+}
+
+int plugin_load_earlier(const struct words *w)
+{
+	struct words one = *w;
+	int status = EXIT_GOOD;
+
+	one.path_count = MIN(w->path_count, 1u);
+	for (size_t i = 0; status == EXIT_GOOD && i < MAX(w->path_count, 1u); i++) {
+		one.paths[0] = w->paths[i];
+		status = plugin_ls(&one);
+	}
+	return status;
+}
+
+int plugin_stat(const struct words *w)
+{
+	return plugin_ls(w);
+}
+
+int plugin_cat(const struct words *w)
+{
+	return plugin_ls(w);
 }
 
 int plugin_where(const struct words *w)

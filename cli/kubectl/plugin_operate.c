@@ -22,6 +22,7 @@
 
 struct follower {
 	const struct words *w;
+	struct words named; /* the same for the Dataset of a claim */
 	char namespace_[NAME_LABEL_MAX + 1], name[NAME_LABEL_MAX + 1];
 	const char *resource;
 	cJSON *object;  /* owned: as it was seen last */
@@ -174,12 +175,12 @@ static int follow(struct follower *f, struct err *err)
 /* ---- making ---- */
 
 /* An object would wait for a dataset that is not there, but here that is a slip. Who may not look is taken at their word. */
-static int check_dataset(const struct words *w, struct err *err)
+static int find_dataset(const struct words *w, struct words *named, struct target *t, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *dataset = NULL;
-	int r = plugin_dataset(w, &dataset, err);
+	int r = plugin_dataset_or_claim(w, named, t, &dataset, err);
 
-	return r == -EACCES ? 0 : r;
+	return r == -EACCES && !*t->volume ? 0 : r;
 }
 
 static int create(struct follower *f, const cJSON *wanted, struct err *err)
@@ -202,12 +203,16 @@ static int create(struct follower *f, const cJSON *wanted, struct err *err)
 	return 0;
 }
 
-static int run(struct follower *f, const cJSON *wanted)
+static int run(struct follower *f, cJSON *wanted)
 {
 	const char *kind = operation_kind(wanted);
 	struct err err = {0};
-	int r = check_dataset(f->w, &err);
+	struct target t;
+	int r = find_dataset(f->w, &f->named, &t, &err);
 
+	f->w = &f->named;
+	if (!r && *t.volume)
+		r = operation_aim_at(wanted, t.name, t.directory, &err);
 	if (!r)
 		r = create(f, wanted, &err);
 	if (r)
@@ -246,7 +251,7 @@ static int operate(const struct words *w, const char *resource)
 
 int plugin_load(const struct words *w)
 {
-	return operate(w, "dataloads.larder.dev");
+	return *w->when ? plugin_load_earlier(w) : operate(w, "dataloads.larder.dev");
 }
 
 int plugin_evict(const struct words *w)

@@ -17,13 +17,15 @@ static const struct part {
 	{"nodes", "cachenodes.larder.dev", false},
 };
 
-static int get_datasets(const struct words *w, cJSON **ret, struct err *err)
+/* *@named becomes @w for the Dataset of a claim. */
+static int get_datasets(const struct words *w, struct words *named, cJSON **ret, struct err *err)
 {
 	CLEANUP(cJSON_Delete) cJSON *one = NULL;
+	struct target t;
 
 	if (!w->dataset[0])
 		return plugin_list(w, "datasets.larder.dev", plugin_scope(w), NULL, NULL, ret, err);
-	int r = plugin_dataset(w, &one, err);
+	int r = plugin_dataset_or_claim(w, named, &t, &one, err);
 	if (!r)
 		*ret = json_make("[$j]", one);
 	return r;
@@ -82,12 +84,13 @@ int plugin_status(const struct words *w)
 	cJSON *all = json_make("{'notShown': {}, 'loads': [], 'evictions': [], 'nodes': []}");
 	cJSON *datasets = NULL;
 	struct err err = {0};
-	int r = get_datasets(w, &datasets, &err);
+	struct words named = *w;
+	int r = get_datasets(w, &named, &datasets, &err);
 
 	if (!r && !json_put(all, "datasets", datasets))
 		r = err_set(&err, -ENOMEM, "out of memory");
 	for (size_t i = 0; !r && i < LENGTH(parts); i++)
-		r = add_part(w, &parts[i], all, &err);
+		r = add_part(&named, &parts[i], all, &err);
 	if (r)
 		return plugin_fail(EXIT_FAILED, &err, r);
 	if (w->json)

@@ -88,6 +88,13 @@ static int run(const struct words *w, bool flush)
 	struct target claim;
 	if (r == -ENOENT && flush && plugin_claim(w, w->namespace_, w->dataset, &claim))
 		return plugin_flush_claim(w, &claim);
+	struct words named;
+	CLEANUP(cJSON_Delete) cJSON *of_claim = NULL;
+	if (r == -ENOENT && !flush &&
+	    (r = plugin_dataset_or_claim(w, &named, &claim, &of_claim, &err)) == 0) {
+		w = &named;
+		r = request_sync(w, flush, &dataset, &err);
+	}
 	if (!r && waits)
 		r = await_outcome(w, &dataset, &err);
 	if (!r && waits && flush && strstr(request_of(dataset), SYNC_LISTS_ONLY))

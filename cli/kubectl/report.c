@@ -173,4 +173,6 @@ void report_node(FILE *out, const cJSON *node)
 		print_condition(out, node, ready);
 	if (condition_holds(status, "Degraded"))
 		print_condition(out, node, condition_find(status, "Degraded"));
+	json_for_each (advice, json_at(status, "advice"))
+		term_line(out, "  %s; %s", json_text(advice, "message"), json_text(advice, "remedy"));
 }

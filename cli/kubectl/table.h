@@ -7,10 +7,10 @@
 
 #include "cli/option_table.h"
 
-#define PLUGIN_ABOUT                                                                            \
-	"The plugin runs kubectl, so it uses your kubeconfig and permissions. DATASET is "      \
-	"[NAMESPACE/]NAME. Give a path in the dataset as the next argument, or as NAME:/PATH. " \
-	"For ls, du, diff and the source of cp, NAME@WHEN is an earlier version, tag, snapshot or time."
+#define PLUGIN_ABOUT                                                                                                     \
+	"The plugin runs kubectl, so it uses your kubeconfig and permissions. DATASET is "                               \
+	"[NAMESPACE/]NAME, of a Dataset or a claim. Give a path in the dataset as the next argument, or as NAME:/PATH. " \
+	"In commands that read, NAME@WHEN is an earlier version, tag, snapshot or time."
 
 #define PLUGIN_TTL_DEFAULT       "1d"
 #define PLUGIN_NAMESPACE_DEFAULT "larder"
@@ -31,7 +31,12 @@
 	  "Runs larder ls in a larder-node pod, preferably on a node that caches the dataset. You need "                           \
 	  "the edit role in the Dataset's namespace, or permission to get and list pods and to create "                            \
 	  "pods/exec in Larder's namespace. --node and --save need the latter. "                                                   \
-	  "The name of a claim can stand for DATASET; the edit role in its namespace is then enough.")                             \
+	  "For a claim, the edit role in its namespace is enough.")                                                                \
+	X(stat, "DATASET PATH", 1, 2, "show details of a file or directory",                                                       \
+	  "Runs larder stat in a larder-node pod. You need the same permissions as for ls.")                                       \
+	X(cat, "DATASET PATH", 1, 2, "print a file",                                                                               \
+	  "Runs larder cat in a larder-node pod. You need permission to get and list pods and to create pods/exec "                \
+	  "in Larder's namespace.")                                                                                                \
 	X(where, "DATASET [PATH]", 1, 2, "show which nodes cache each file",                                                       \
 	  "Lists a directory or file with the percentage that is cached in the whole cluster and on each "                         \
 	  "node. JSON output is one page of 100 entries. You need the same permissions as for ls.")                                \
@@ -52,8 +57,8 @@
 	  "Runs larder cp in a larder-node pod. It creates only names that do not exist, so the same command "                     \
 	  "continues an interrupted copy. You need the same permissions as for ls. "                                               \
 	  "With only the edit role, both Datasets must be in one "                                                                 \
-	  "namespace, and a run ends after 11 minutes. The name of a claim can stand for a DATASET.")                              \
-	X(undelete, "DATASET:/PATH", 1, 1, "bring files back from the versions of a bucket",                                       \
+	  "namespace, and a run ends after 11 minutes.")                                                                           \
+	X(undelete, "DATASET@TIME:/PATH", 1, 1, "bring files back from the versions of a bucket",                                  \
 	  "Runs larder undelete in a larder-node pod. Times without a zone are in your own. "                                      \
 	  "Permissions and limits are as for cp.")                                                                                 \
 	X(snapshot, "ACTION DATASET [NAME [TARGET]]", 2, 4,                                                                        \
@@ -63,7 +68,7 @@
 	X(load, "DATASET [PATH|GLOB...]", 1, 129, "load files into the cache",                                                     \
 	  "Creates a DataLoad for all files or the given ones, and shows its progress until it completes or"                       \
 	  " fails. A path selects a file or a whole directory. The load continues after Ctrl-C; delete the "                       \
-	  "DataLoad to stop it.")                                                                                                  \
+	  "DataLoad to stop it. DATASET@WHEN instead runs larder load on one node, with the permissions of ls.")                   \
 	X(evict, "DATASET [PATH|GLOB...]", 1, 129, "remove files from the cache",                                                  \
 	  "Creates a DataEvict for all files or the given ones, and shows its progress. The sources are not"                       \
 	  " changed. The file count includes each file once for each node, even if it was not cached there.")                      \
@@ -136,10 +141,10 @@
 	  "archive to create (default: larder-bundle-TIME.tar.gz)")                                          \
 	X(DISCARD_NEWER, 0, "discard-newer", NULL, "restore", "",                                            \
 	  "required: give up what was written after the backup")                                             \
-	X(NODE, 0, "node", "NAME", "ls where du bench top ui bundle doctor", "cachenodes.larder.dev",        \
-	  "ask only this node")                                                                              \
+	X(NODE, 0, "node", "NAME", "ls stat cat where du bench top ui bundle doctor",                        \
+	  "cachenodes.larder.dev", "ask only this node")                                                     \
 	X(LARDER_NAMESPACE, 0, "larder-namespace", "NAME",                                                   \
-	  "create ls where du versions diff tag cp undelete snapshot pending lost "                          \
+	  "create ls stat cat load where du versions diff tag cp undelete snapshot pending lost "            \
 	  "leftovers bench profile top ui bundle backup restore doctor",                                     \
 	  "namespaces", "namespace of Larder's pods (default: detected, or " PLUGIN_NAMESPACE_DEFAULT ")")   \
 	X(ALL_NAMESPACES, 'A', "all-namespaces", NULL, "status top ui doctor", "", "include all namespaces") \

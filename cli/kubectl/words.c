@@ -59,11 +59,6 @@ static int refuse_command(const char *word, struct err *err)
 {
 	const char *names[VERB_NONE];
 
-	if (strcmp(word, "cat") == 0)
-		return err_set(
-			err, -EINVAL,
-			"cat is only a command of larder; copy the file with kubectl larder cp DATASET@WHEN:/FILE "
-			"DATASET:/COPY, and read it in a pod");
 	for (size_t i = 0; i < LENGTH(names); i++)
 		names[i] = commands[i].name;
 	const char *meant = nearest_word(word, names, LENGTH(names));
@@ -183,12 +178,9 @@ static int take_dataset(struct words *w, const char *word, struct err *err)
 	struct dataset_ref ref;
 	int r = dataset_ref_parse_at(word, &ref, err);
 
-	if (!r && *ref.when && w->verb != VERB_ls && w->verb != VERB_du && w->verb != VERB_cp &&
-	    w->verb != VERB_diff)
-		r = err_set(
-			err, -EINVAL, "\"%.150s\": only ls, du, diff and the source of cp take @WHEN%s", word,
-			w->verb == VERB_load ? "; load a Dataset that has spec.version or a source with at"
-					     : "");
+	if (!r && *ref.when &&
+	    !command_is_among(commands[w->verb].name, "ls stat cat du cp diff load undelete snapshot"))
+		r = err_set(err, -EINVAL, "\"%.150s\": %s takes no @WHEN", word, commands[w->verb].name);
 	else if ((r || !*ref.when) &&
 		 (w->verb == VERB_create || w->verb == VERB_status || w->verb == VERB_lost ||
 		  w->verb == VERB_doctor || takes_versions(w->verb)))
@@ -196,8 +188,9 @@ static int take_dataset(struct words *w, const char *word, struct err *err)
 	if (r)
 		return r;
 	memcpy(w->dataset, ref.name, sizeof w->dataset);
-	(void)snprintf(w->when, sizeof w->when, "%s",
-		       words_time_for_pod(ref.when, w->now_ns, (char[MOMENT_TEXT_BYTES]){0}));
+	(void)snprintf(w->when, sizeof w->when, "%s", /* that of undelete can only be a time */
+		       (w->verb == VERB_undelete ? time_in_utc : words_time_for_pod)(
+			       ref.when, w->now_ns, (char[MOMENT_TEXT_BYTES]){0}));
 	if (word[strcspn(word, "/:")] == '/')
 		memcpy(w->namespace_, ref.namespace_, sizeof w->namespace_);
 	if (ref.has_path)
@@ -221,9 +214,11 @@ static int take_copy_operand(struct words *w, int number, const char *word, stru
 
 	if (position == 1)
 		return take_dataset(w, word, err);
+	bool is_name = number == 3 && !*w->when;
+	word += is_name && *word == '@';
 	if (!isalnum((unsigned char)word[0]))
 		return err_set(err, -EINVAL, "\"%.80s\" must start with a letter or digit", word);
-	*(position == 0 ? &w->action : number == 3 ? &w->snapshot : &w->target) = word;
+	*(position == 0 ? &w->action : is_name ? &w->snapshot : &w->target) = word;
 	return 0;
 }
 
@@ -339,7 +334,13 @@ static int check_together(const struct words *w, int operands, struct err *err)
 			err, -EINVAL,
 			"a restore loses Scratch files and pending writes that are newer than the backup; "
 			"add --discard-newer to confirm");
-	if (w->verb == VERB_undelete && !w->given[WORD_AT])
+	if (w->verb == VERB_load && *w->when &&
+	    (w->given[WORD_DETACH] || w->given[WORD_LIST] || w->given[WORD_NODE_SELECTOR] ||
+	     w->given[WORD_TTL] || w->given[WORD_BACKOFF_LIMIT]))
+		return err_set(
+			err, -EINVAL,
+			"a load of @WHEN creates no DataLoad, so of its options it takes only --bandwidth");
+	if (w->verb == VERB_undelete && !w->given[WORD_AT] && !*w->when)
 		return err_set(err, -EINVAL,
 			       "undelete needs a time at which the files existed, like --at \"10m ago\"");
 	if (w->given[WORD_WRITE] && strcmp(w->given[WORD_WRITE], "WriteBack") != 0 &&

@@ -58,9 +58,9 @@ static void wrong_words_are_refused_word_for_word(void **state)
 		const char *line, *sentence;
 	} rows[] = {
 		{"-n a", "a command is missing; kubectl larder --help lists them"},
-		{"cat data:/a",
-		 "cat is only a command of larder; copy the file with kubectl larder cp DATASET@WHEN:/FILE "
-		 "DATASET:/COPY, and read it in a pod"},
+		{"evict data@1", "\"data@1\": evict takes no @WHEN"},
+		{"load data@1 --detach",
+		 "a load of @WHEN creates no DataLoad, so of its options it takes only --bandwidth"},
 		{"stauts", "unknown command \"stauts\"; did you mean \"status\"?"},
 		{"frobnicate", "unknown command \"frobnicate\"; kubectl larder --help lists them"},
 		{"load data --bandwith 1", "unknown option \"--bandwith\"; did you mean \"--bandwidth\"?"},
@@ -129,7 +129,7 @@ static void words_are_completed(void **state)
 	static const struct {
 		const char *line, *written, *what, *begun;
 	} rows[] = {
-		{"-n a st", "status\tshow datasets, running loads and cache nodes\n", "", "st"},
+		{"-n a statu", "status\tshow datasets, running loads and cache nodes\n", "", "statu"},
 		{"ls --rec", "--recursive\tlist subdirectories recursively\n", "", "--rec"},
 		{"evict --band", "", "", "--band"},
 		{"status -o ", "text\njson\n", "", ""},

@@ -336,7 +336,7 @@ int up_command(const struct command *self, int argc, char **argv)
 		return command_fail(r == -ENOMEM ? EXIT_FAILED : EXIT_USAGE, &err, r);
 	int status = EXIT_GOOD;
 	if (o->help) {
-		command_help(self);
+		up_help(self);
 	} else if ((r = up_user_apply(o, &err)) != 0) {
 		status = command_fail(EXIT_FAILED, &err, r);
 	} else {

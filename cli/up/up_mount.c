@@ -26,9 +26,11 @@
 #define REFRESH_FILES_MAX   600000u /* a listing of more takes over a minute */
 #define STATUS_TIMEOUTS_MAX 6u      /* a node responds late while many others start on the same machine */
 #define EXPLAIN_FIRST_NS    (2 * NS_PER_S)
-#define EXPLAIN_AGAIN_NS    (10 * NS_PER_S)
-#define POLL_MS             20
-#define BUSY_MS             1000 /* between two attempts to unmount */
+#define EXPLAIN_WAIT_NS \
+	(15 * NS_PER_S) /* without an error; on a busy machine even an election takes seconds */
+#define EXPLAIN_AGAIN_NS (10 * NS_PER_S)
+#define POLL_MS          20
+#define BUSY_MS          1000 /* between two attempts to unmount */
 
 /* ---- unmounting ---- */
 
@@ -226,9 +228,22 @@ static int judge(struct up *u, const char *name, const Larder__V1__DatasetStatus
 	return 0;
 }
 
+/* The status of the Dataset @name. Until the node has that, the whole status, which says what is wrong with the masters. */
+static int ask_status_of(struct up *u, const char *name, Larder__V1__StatusReply **ret, struct err *err)
+{
+	struct dataset_ref ref;
+	int r = dataset_ref_parse_name(name, &ref, err);
+
+	if (!r)
+		r = node_status(u->node, &ref, (struct node_status_more){0}, NODE_CALL_NS, ret, err);
+	return r == -ENOENT ? node_status(u->node, NULL, (struct node_status_more){0}, NODE_CALL_NS, ret, err)
+			    : r;
+}
+
 static int wait_version(struct up *u, const char *name, struct err *err)
 {
-	int64_t deadline = clock_mono_ns() + TOLD_NS, explain_ns = clock_mono_ns() + EXPLAIN_FIRST_NS;
+	int64_t began_ns = clock_mono_ns(), deadline = began_ns + TOLD_NS,
+		explain_ns = began_ns + EXPLAIN_FIRST_NS;
 	unsigned timeouts = 0;
 
 	for (;;) {
@@ -236,8 +251,7 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 		int r = up_turn(u, POLL_MS, err);
 		if (r)
 			return r;
-		r = node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS,
-				&status, err);
+		r = ask_status_of(u, name, &status, err);
 		if (r == -ETIMEDOUT && ++timeouts < STATUS_TIMEOUTS_MAX) {
 			deadline += NODE_CALL_NS;
 			continue;
@@ -249,7 +263,10 @@ static int wait_version(struct up *u, const char *name, struct err *err)
 		const char *obstacle = status->node && status->node->masters[0] ? status->node->masters
 				       : d ? obstacle_of(d)
 					   : "the masters have not sent this Dataset yet";
-		if (!r && obstacle[0] && clock_mono_ns() > explain_ns) {
+		bool has_failed = d && (d->sync_retry[0] || d->code);
+		if (!r && obstacle[0] &&
+		    clock_mono_ns() >
+			    MAX(explain_ns, has_failed || u->o->join ? 0 : began_ns + EXPLAIN_WAIT_NS)) {
 			progress_line_clear(&u->line);
 			term_line(stderr, "larder: %s is not ready yet: %s", name, obstacle);
 			explain_ns = clock_mono_ns() + EXPLAIN_AGAIN_NS;
@@ -314,24 +331,6 @@ static int publish(struct up *u, const struct record_target *t, bool check_store
 	return r ? err_set(err, r, "cannot mount overlayfs: %s", err_text(r)) : 0;
 }
 
-/* A failure to ask is not worth failing the start. */
-static void print_access(struct up *u, const struct record_target *t)
-{
-	Larder__V1__StatusReply *status;
-
-	if (node_status(u->node, NULL, (struct node_status_more){.objects = false}, NODE_CALL_NS, &status,
-			NULL) != 0)
-		return;
-	for (size_t i = 0; i < status->n_mounts; i++) {
-		const Larder__V1__Mount *m = status->mounts[i];
-
-		if (strcmp(m->target, t->target) == 0 && *m->readers)
-			(void)printf("%s: readable by %s%s%s\n", t->dataset, m->readers,
-				     *m->writers ? "; writable by " : "", m->writers);
-	}
-	larder__v1__status_reply__free_unpacked(status, NULL);
-}
-
 static int mount_one(struct up *u, size_t i, struct err *err)
 {
 	const struct record_target *t = &u->record.targets[i];
@@ -361,7 +360,9 @@ static int mount_one(struct up *u, size_t i, struct err *err)
 	else
 		(void)printf("%s: version %llu, %s, %s at %s\n", t->dataset, (unsigned long long)p.version,
 			     human_amount(p.files, "file").text, bytes, t->target);
-	print_access(u, t);
+	if (*p.readers)
+		(void)printf("%s: readable by %s%s%s\n", t->dataset, p.readers,
+			     *p.writers ? "; writable by " : "", p.writers);
 	bytes_format(u->o->overlay_bytes, bytes);
 	if (u->o->overlay_bytes && !t->is_added)
 		(void)printf("%s: up to %s of writes stay %s, and are discarded at the end\n", t->dataset,

@@ -17,6 +17,7 @@
 #include "common/base/mem.h"
 #include "common/base/nearest.h"
 #include "common/base/quantity.h"
+#include "common/base/text.h"
 #include "common/dataset/glob.h"
 #include "common/dataset/writable.h"
 #include "common/master/neighbours.h"
@@ -78,7 +79,8 @@ const struct option_spec up_option_specs[] = {
 	{UP_ALLOW_OTHER, 0, "allow-other", "[=write]",
 	 "let all users use the mounts; with =write, also write to those of --write (default: only you and root)"},
 	{UP_PROFILE, 0, "profile", "NAME", "with an s3:// URL: profile in ~/.aws (default: $AWS_PROFILE)"},
-	{UP_AT, 0, "at", "TIME", "with a URL: show a versioned bucket as it was then, like \"1h ago\""},
+	{UP_AT, 0, "at", "TIME",
+	 "with a URL: show a versioned bucket as it was then, like \"1h ago\"; or URL@TIME"},
 	{UP_FORCE, 0, "force", NULL, "with --at: also if the bucket may have lost files of that time"},
 	{UP_REGION, 0, "region", "REGION",
 	 "with an s3:// URL: region (default: $AWS_REGION, or the profile's)"},
@@ -386,6 +388,24 @@ static int take_time(const char *text, int64_t *ret, struct err *err)
 	return *ret > clock_wall_ns() ? err_set(err, -EINVAL, "%.80s is in the future", text) : 0;
 }
 
+/* BUCKET/PREFIX@TIME is short for --at. A prefix that ends in such a word is written with a slash after it. */
+static int take_url(struct up_options *o, const char *text, struct err *err)
+{
+	static char bare[PATH_MAX];
+	const char *at = strrchr(text, '@');
+	bool has_versions =
+		text_after(text, "s3://") || text_after(text, "gs://") || text_after(text, "az://");
+	int64_t ns;
+
+	o->url.url = text;
+	if (!has_versions || !at || strchr(at, '/') || strlen(text) >= sizeof bare ||
+	    moment_parse(at + 1, clock_wall_ns(), &ns, NULL) != 0)
+		return 0;
+	(void)snprintf(bare, sizeof bare, "%.*s", (int)(at - text), text);
+	o->url.url = bare;
+	return take_time(at + 1, &o->url.at_ns, err);
+}
+
 static int take(struct up_options *o, int id, const char *value, struct err *err)
 {
 	uint64_t bytes;
@@ -508,8 +528,7 @@ static int take(struct up_options *o, int id, const char *value, struct err *err
 		if (o->url.url)
 			return err_set(err, -EINVAL,
 				       "up takes one URL or path; for several, write Datasets and use -f");
-		o->url.url = value;
-		return 0;
+		return take_url(o, value, err);
 	}
 }
 

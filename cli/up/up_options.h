@@ -24,6 +24,11 @@
 #define UP_UI_FILES    3
 #define UP_RUN_AS      RUN_AS_DEFAULT
 
+struct command;
+
+/* Prints usage, summary and the options in groups. */
+void up_help(const struct command *self);
+
 extern const struct option_spec up_option_specs[];
 extern const size_t up_option_count;
 

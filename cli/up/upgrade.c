@@ -244,25 +244,16 @@ static void warn_of_private_mounts(const char *name)
 	record_done(&record);
 }
 
-static int run(const struct common_options *o, struct err *err)
+/* Sets *@remounted if its mounts had to be made again. */
+static int upgrade_one(const struct common_options *o, const char *name, struct upgrade_request q,
+		       bool *remounted, struct err *err)
 {
-	struct upgrade_request q = {.version = UPGRADE_VERSION};
 	struct upgrade_word word = {.state = 0};
-	char name[NAME_LABEL_MAX + 1];
-	int root_fd = instance_root_open();
+	int r = ask_once(name, &q, o->json, &word, err);
 
-	int r = instance_choose(root_fd, o->operand ? o->operand : o->instance, name, err);
-	(void)fd_close(root_fd);
-	if (!r)
-		r = libexec_folder(q.folder, err);
-	if (!r)
-		r = try_programs(q.folder, err);
-	if (!r)
-		r = check_running_release(name, err);
-	if (!r)
-		r = ask_once(name, &q, o->json, &word, err);
 	if (!r && word.state == UPGRADE_OTHER_LAYOUT) {
 		q.flags = UPGRADE_DRAINED;
+		*remounted = true;
 		r = o->force ? 0 : wait_drained(name, err);
 		if (!r)
 			r = ask_once(name, &q, o->json, &word, err);
@@ -274,18 +265,76 @@ static int run(const struct common_options *o, struct err *err)
 			err, -EPROTO,
 			"the larder up of instance %s cannot run the programs of this version; larder down %s, then larder up",
 			name, name);
-	if (word.state != UPGRADE_DONE)
-		return err_set(err, -ECHILD, "%s; the previous version is still running", word.text);
+	return word.state == UPGRADE_DONE
+		       ? 0
+		       : err_set(err, -ECHILD, "%s; the previous version is still running", word.text);
+}
+
+/* The state directory of the instance @name, which the caller frees; NULL if it does not run. */
+static char *state_of(const char *name)
+{
+	char run_path[INSTANCE_PATH_MAX];
+	struct record record = {.targets = NULL};
+
+	instance_path(name, NULL, run_path);
+	CLEANUP(fd_close) int run_fd = open(run_path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	if (run_fd < 0 || record_read(run_fd, &record) != 0)
+		return NULL;
+	char *state = mem_strdup(record.state);
+	record_done(&record);
+	return state;
+}
+
+/* The nodes of `larder up --nodes` are instances of their own, with their state inside that of the @cluster. */
+static int upgrade_members(const struct common_options *o, const char *cluster,
+			   const struct upgrade_request *q, bool *remounted, struct err *err)
+{
+	CLEANUP(free_str) char *home = state_of(cluster);
+	char name[NAME_LABEL_MAX + 1];
+
+	for (uint32_t n = 1; home && n <= UP_NODES_MAX; n++) {
+		up_member_name(cluster, n, name);
+		CLEANUP(free_str) char *state = state_of(name);
+		CLEANUP(free_str) char *expected = mem_printf("%s/node-%u", home, n);
+
+		if (!expected)
+			return -ENOMEM;
+		int r = state && strcmp(state, expected) == 0 ? upgrade_one(o, name, *q, remounted, err) : 0;
+		if (r)
+			return err_wrap(err, r, "node %s", name);
+	}
+	return 0;
+}
+
+static int run(const struct common_options *o, struct err *err)
+{
+	struct upgrade_request q = {.version = UPGRADE_VERSION};
+	char name[NAME_LABEL_MAX + 1];
+	bool remounted = false;
+	int root_fd = instance_root_open();
+
+	int r = instance_choose(root_fd, o->operand ? o->operand : o->instance, name, err);
+	(void)fd_close(root_fd);
+	if (!r)
+		r = libexec_folder(q.folder, err);
+	if (!r)
+		r = try_programs(q.folder, err);
+	if (!r)
+		r = check_running_release(name, err);
+	if (!r)
+		r = upgrade_members(o, name, &q, &remounted, err);
+	if (r || (r = upgrade_one(o, name, q, &remounted, err)) != 0)
+		return r;
 	warn_of_private_mounts(name);
 	if (o->json) {
-		CLEANUP(json_free) cJSON *kept = cJSON_CreateBool(!q.flags);
+		CLEANUP(json_free) cJSON *kept = cJSON_CreateBool(!remounted);
 
 		return command_print_new_json(
 			json_make("{'instance': $s, 'version': $s, 'programs': $s, 'mounts_kept': $j}", name,
 				  LARDER_VERSION, q.folder, kept));
 	}
 	(void)printf("instance %s runs version " LARDER_VERSION "; its mounts %s\n", name,
-		     q.flags ? "were recreated" : "stayed");
+		     remounted ? "were recreated" : "stayed");
 	return 0;
 }
 

@@ -105,23 +105,50 @@ static void a_report_is_printed_for_people_and_for_programs(void **state)
 	free(text);
 }
 
-static size_t size_warnings(unsigned cpus, uint64_t machine_gib, uint64_t limit_gib, uint64_t cache_gib)
+/* The remedies, each after a line feed. It empties @r. */
+static const char *take_remedies(struct doctor_report *r)
 {
-	static struct doctor_report r;
+	static char text[1024];
+	size_t len = 0;
 
-	r.row_count = 0;
-	doctor_add_sizes(&r,
-			 &(struct doctor_sizes){cpus, machine_gib << 30, limit_gib << 30, cache_gib << 30});
-	assert_false(doctor_failed(&r));
-	return r.row_count;
+	*text = 0;
+	for (size_t i = 0; i < r->row_count; i++)
+		len += (size_t)snprintf(text + len, sizeof text - len, "\n%s", r->rows[i].remedy);
+	assert_false(doctor_failed(r));
+	r->row_count = 0;
+	return text;
 }
 
-static void trial_sizes_are_reported_only_on_a_large_node(void **state)
+static void each_limit_and_unused_disk_is_named_with_the_value_to_set(void **state)
 {
-	assert_int_equal(size_warnings(192, 2000, 4, 20), 2);
-	assert_int_equal(size_warnings(192, 2000, 32, 20), 1);
-	assert_int_equal(size_warnings(192, 2000, 32, 20000), 0);
-	assert_int_equal(size_warnings(8, 32, 4, 20), 0);
+	const uint64_t gib = UINT64_C(1) << 30;
+	const struct {
+		struct doctor_sizes sizes;
+		const char *remedies;
+	} rows[] = {
+		{{4, 250, 0, 16 * gib, 32 * gib, gib / 8, false}, ""},
+		{{192, 8000, 0, 2000 * gib, 32 * gib, 6 * gib, false}, ""},
+		{{192, 8000, 0, 2000 * gib, 4 * gib, gib, false}, "\nset node.memory to 24Gi"},
+		{{192, 8000, 0, 2000 * gib, 32 * gib, gib, true}, "\nset node.buffers to auto or 6144Mi"},
+		{{16, 250, 2000, 64 * gib, 32 * gib, gib / 2, false}, "\nremove node.resources.limits.cpu"},
+		{{64, 250, 0, 512 * gib, 32 * gib, 2 * gib, false},
+		 "\nset node.cpu to 4 and node.buffers to 2048Mi, in node.pools if other nodes are smaller"},
+	};
+	static struct doctor_report r;
+
+	for (size_t i = 0; i < LENGTH(rows); i++) {
+		doctor_judge_limits(&r, &rows[i].sizes);
+		assert_string_equal(take_remedies(&r), rows[i].remedies);
+	}
+	doctor_judge_unused_disk(&r, "/mnt/nvme12", 3000 * gib, false, 50 * gib);
+	doctor_judge_unused_disk(&r, "/data1", 3000 * gib, false, 50 * gib);
+	doctor_judge_unused_disk(&r, "/mnt/small", 10 * gib, false, 50 * gib);
+	doctor_judge_unused_disk(&r, "/mnt/of-a-node-without-disks", 3000 * gib, false, 0);
+	doctor_judge_tier(&r, "/a", 20 * gib, 100 * gib);
+	doctor_judge_tier(&r, "/b", 20 * gib, 7000 * gib);
+	assert_string_equal(take_remedies(&r), "\nto cache on it, set node.localDisks to /mnt/nvme*"
+					       "\nto cache on it, set node.localDisks to /data1"
+					       "\nset its size in node.disks to 50%");
 
 	static struct doctor_report shared_disk;
 	doctor_add_keep_free(&shared_disk, "/mnt/a", 20);
@@ -132,7 +159,7 @@ static void trial_sizes_are_reported_only_on_a_large_node(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		cmocka_unit_test(trial_sizes_are_reported_only_on_a_large_node),
+		cmocka_unit_test(each_limit_and_unused_disk_is_named_with_the_value_to_set),
 		cmocka_unit_test(each_refusal_belongs_to_one_step_and_has_a_remedy),
 		cmocka_unit_test(only_what_is_signed_minds_the_clock),
 		cmocka_unit_test(a_report_is_printed_for_people_and_for_programs),

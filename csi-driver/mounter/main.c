@@ -110,10 +110,25 @@ static int wipe_all(const char *uid, char **folders, bool force)
 	return failed;
 }
 
+static int wipe_disks(const char *uid, const char *pattern)
+{
+	struct mounter_disk disks[MOUNTER_DISKS_MAX];
+	int status = 0;
+
+	for (size_t i = 0, count = disks_matching(pattern, disks); i < count; i++) {
+		char folder[sizeof disks->path + sizeof "/larder"];
+
+		(void)snprintf(folder, sizeof folder, "%.255s/larder", disks[i].path);
+		int one = wipe_all(uid, (char *[]){folder, NULL}, false);
+		status = MAX(status, one);
+	}
+	return status;
+}
+
 static int serve(int argc, char **argv)
 {
 	static struct session sessions[MOUNTER_SESSIONS_MAX];
-	CLEANUP(mem_free) void *tiers = mem_calloc((size_t)argc, sizeof(struct tier));
+	CLEANUP(mem_free) void *tiers = mem_calloc((size_t)argc + MOUNTER_DISKS_MAX, sizeof(struct tier));
 	struct mounter m = {
 		.sessions = sessions, .tiers = tiers, .mounts.list = getenv(MOUNTER_POINTS_VARIABLE)};
 	enum log_level level = LOG_INFO;
@@ -131,6 +146,9 @@ static int serve(int argc, char **argv)
 		{"folder", "DIR", "create DIR, owned by the preceding --client or else by root (repeatable)",
 		 .parse = make_folder, .to = &m},
 		{"tier", "DIR", "allow DIR as a disk tier (repeatable)", .parse = add_tier, .to = &m},
+		{"local-disks", "PATTERN",
+		 "list the machine's disks, and allow those mounted at PATTERN as tiers",
+		 .text = &m.local_disks},
 		{"dram", "DIR", "mount point for the tmpfs of the DRAM tier", .parse = add_tier, .to = &m,
 		 .id = IS_DRAM},
 		{"file-root", "DIR", "allow file sources at or below DIR (repeatable)", .parse = add_root,
@@ -143,6 +161,8 @@ static int serve(int argc, char **argv)
 		{"claim-groups", "LIST", "the same for groups", .text = &m.claim_groups},
 		{"wipe", "UID DIR...",
 		 .help = "unmount Larder's mounts in each DIR, and empty it if UID owns it"},
+		{"wipe-disks", "UID PATTERN",
+		 .help = "--wipe the subdirectory larder of each disk of --local-disks"},
 		{"force-wipe", "UID DIR...", .help = "--wipe, even if DIR has writes that are not uploaded"},
 		{"idle", NULL, .help = "wait for SIGTERM, because a DaemonSet's containers must not exit"},
 		{"hold", NULL, .help = "wait for a second SIGTERM, so that a drain waits for this pod"},
@@ -226,6 +246,8 @@ int main(int argc, char **argv)
 {
 	if (argc > 3 && strcmp(argv[1], "--wipe") == 0)
 		return wipe_all(argv[2], argv + 3, false);
+	if (argc == 4 && strcmp(argv[1], "--wipe-disks") == 0)
+		return wipe_disks(argv[2], argv[3]);
 	if (argc > 3 && strcmp(argv[1], "--force-wipe") == 0)
 		return wipe_all(argv[2], argv + 3, true);
 	if (argc == 2 && strcmp(argv[1], "--idle") == 0)

@@ -94,3 +94,20 @@ bool mark_read(char *line, uid_t owner, struct marked_mount *ret)
 	ret->socket = parse_mark(source, ret->session);
 	return ret->socket != NULL;
 }
+
+bool disk_mount_read(char *line, struct disk_mount *ret)
+{
+	const char *type = strstr(line, " - ");
+	char *fields[6];
+
+	if (!type || (strncmp(type, " - ext4 ", strlen(" - ext4 ")) != 0 &&
+		      strncmp(type, " - xfs ", strlen(" - xfs ")) != 0))
+		return false;
+	for (size_t i = 0; i < LENGTH(fields); i++)
+		if (!(fields[i] = strsep(&line, " ")))
+			return false;
+	mountinfo_unescape(fields[4]);
+	*ret = (struct disk_mount){fields[2], fields[4],
+				   strcmp(fields[3], "/") == 0 && strncmp(fields[5], "rw", 2) == 0};
+	return path_is_clean(ret->path, MOUNTER_PATH_MAX);
+}

@@ -25,6 +25,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	    strlen(mark) != strlen(m.socket) + sizeof "larder::" - 1 + 2 * sizeof m.session)
 		abort();
 	memcpy(line, data, size);
+	struct disk_mount disk;
+	if (disk_mount_read(line, &disk) && *disk.path != '/')
+		abort();
+	memcpy(line, data, size);
 	FILE *nowhere = fopen("/dev/null", "we");
 	if (nowhere) {
 		(void)!covered_in_table(line, 50, nowhere);

@@ -105,6 +105,7 @@ static const struct operation {
 	[MOUNTER_HOLDS_FILE] = {describe_thread, OWN_SESSION, 0},
 	[MOUNTER_TREE] = {mount_tree, NO_SESSION, 0},
 	[MOUNTER_COVERED] = {describe_thread, OWN_SESSION, 0},
+	[MOUNTER_DISKS] = {list_disks, NO_SESSION, 0},
 };
 
 static int run(struct mounter *m, struct exchange *x)

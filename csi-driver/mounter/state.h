@@ -12,6 +12,7 @@
  *   openers.c  their files, opened as the user of pvc.readAs
  *   threads.c  the callers of FUSE requests, from /proc
  *   tiers.c    tier directories
+ *   disks.c    the machine's local disks
  *   wipe.c     what is left on a node when Larder is uninstalled
  *   ops.c      one request in, one reply out
  *   closing.c  what clients sent is closed, however long that takes
@@ -53,8 +54,8 @@ struct client {
 
 /* A folder that the command line allows as a tier. */
 struct tier {
-	const char *path; /* argv memory; of the DRAM tier: where its tmpfs is mounted */
-	bool dram;
+	const char *path;                 /* argv memory; of the DRAM tier: where its tmpfs is mounted */
+	bool dram, is_local_disk;         /* the latter is there by --local-disks */
 	bool opened[MOUNTER_CLIENTS_MAX]; /* by client: its dev counts for BACKING_OPEN */
 	dev_t dev;
 };
@@ -85,8 +86,12 @@ struct mounter {
 	struct client clients[MOUNTER_CLIENTS_MAX];
 	size_t client_count;
 	struct roots mounts, files; /* for targets; for roots of file sources */
-	struct tier *tiers;         /* room for one a word of the command line */
+	struct tier *tiers;         /* room for one a word of the command line, and for the local disks */
 	size_t tier_count;
+	const char *
+		local_disks; /* fnmatch(3) for mount points that may be tiers; NULL: no disks are listed either */
+	struct mounter_disk opened_disks[MOUNTER_DISKS_MAX]; /* whose paths those tiers borrow */
+	size_t opened_disk_count;
 	const char *pods, *pod_logs; /* the kubelet's directories; NULL: there are no pvc sources */
 	const char *claim_users, *claim_groups; /* for ids_allow(); may be NULL */
 	struct session *sessions;               /* MOUNTER_SESSIONS_MAX */
@@ -164,6 +169,25 @@ MUST_CHECK bool mark_read(char *line, uid_t owner, struct marked_mount *ret);
 
 /* In place. The kernel writes blanks, backslashes and '#' as a backslash and three octal digits. */
 void mountinfo_unescape(char *text);
+
+struct disk_mount {
+	const char *device, *path; /* into the line; the former is MAJOR:MINOR */
+	bool is_whole;             /* all of the file system, and writable */
+};
+
+/* Reads a line of mountinfo, which it takes apart. False: not a mount of ext4 or XFS. */
+MUST_CHECK bool disk_mount_read(char *line, struct disk_mount *ret);
+
+/* ---- disks.c ---- */
+
+/* Fills @ret with the local disks whose mount points match @pattern, by name, and returns how many. */
+size_t disks_matching(const char *pattern, struct mounter_disk ret[MOUNTER_DISKS_MAX]);
+
+/* The tier for the local disk at @path, which it adds; NULL if that is none that is offered. */
+struct tier *disks_add_tier(struct mounter *m, const char *path);
+
+/* The operation DISKS. */
+int list_disks(struct mounter *m, struct exchange *x);
 
 /* ---- covered.c ---- */
 

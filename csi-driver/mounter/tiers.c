@@ -86,7 +86,7 @@ int open_tier(struct mounter *m, struct exchange *x)
 
 	while (t < end && (t->dram != dram || (!dram && strcmp(t->path, q->path) != 0)))
 		t++;
-	if (t == end)
+	if (t == end && (dram || !(t = disks_add_tier(m, q->path))))
 		return refuse(x, -EPERM, "larder-mounter was started without this cache directory");
 	if (dram && !q->arg)
 		return refuse(x, -EINVAL, "the DRAM tier needs a size; 0 would be no limit");

@@ -360,7 +360,7 @@ def test_a_denial_by_the_store_is_not_blamed_on_a_peer(start):
     (reader, peer), names = c.nodes, random.Random(SEED).sample(sorted(SMALL), 40)
     deny()
     assert not any(can_read(name) for name in names[:20])
-    assert "requests to source 0 are denied" in warnings(reader) and "requests to source 0 are denied" in warnings(peer)
+    assert "are denied: check its Secret" in warnings(reader) and "are denied: check its Secret" in warnings(peer)
     for name in names[20:]:  # only the owner is denied, as if it had yet to get the new key
         deny(times=1)
         can_read(name)

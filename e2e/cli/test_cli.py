@@ -164,6 +164,12 @@ def test_bash_completes_what_the_program_has(up):
     assert up.name in complete(up.folder, larder, "status", "--instance", "e2e-")
 
 
+def test_the_help_of_up_starts_with_a_newcomers_options():
+    text = subprocess.run([build_dir() / "bin/larder", "up", "--help"], capture_output=True, text=True, check=True).stdout
+    first, *others = text.split("\n\n")[1:]
+    assert len(first.splitlines()) <= 15 and "--mount DIR" in first and "--join" in others[-1]
+
+
 def test_the_manual_page_and_the_help_name_every_command(up):
     larder = build_dir() / "bin/larder"
     text = subprocess.run([larder, "--help"], capture_output=True, text=True, check=True).stdout

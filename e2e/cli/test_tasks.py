@@ -63,7 +63,7 @@ def test_status_names_a_store_that_hangs_and_the_job_that_waits(origin, instance
     origin.fault(match="bucket/a", delay_ms=18_000)
     number = json.loads(instance.cli("load", "data", "--detach", "--output", "json", check=0).stdout)["id"]
     wait_for("the job", lambda: ("job", "load", f"{number} default/data") in running(instance))
-    wait_for("the warning", lambda: "source 0 has not responded" in instance.cli("status").stdout, 60)
+    wait_for("the warning", lambda: "s3://bucket/ has not responded" in instance.cli("status").stdout, 60)
     instance.cli("jobs", "--cancel", number, check=0)
     wait_for("the warning to end", lambda: "has not responded" not in instance.cli("status").stdout)
 

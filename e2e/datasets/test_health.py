@@ -45,7 +45,7 @@ def test_a_denied_lookup_shows_in_status_until_one_is_granted(origin, instance):
     instance.start(s3_dataset(origin.endpoint, extra="  sync: {mode: OnDemand}\n"))
     origin.fault(status=403, code="AccessDenied")
     assert read(instance.mount / "a") == errno.EACCES
-    assert "requests to source 0 are denied" in instance.cli("status").stdout
+    assert "requests to s3://bucket/ are denied" in instance.cli("status").stdout
     origin.heal()
     wait_for("a good read", lambda: read(instance.mount / "a") == b"1")
     assert "denied" not in instance.cli("status").stdout and status(instance)["denied"] > 0

@@ -167,7 +167,7 @@ def test_buffers_follow_the_memory_limit_unless_they_are_set(helm):
     def arguments(*values):
         node = pod_templates(rendered(helm, *(word for value in values for word in ("--set", value))))["larder-node"]
         return [word for word in node["spec"]["containers"][0]["args"] if word.startswith(("--memory", "--handover"))]
-    assert arguments() == ["--memory-limit=4096Mi"]
+    assert arguments() == ["--memory-limit=32768Mi"]
     assert arguments("node.buffers=1Gi", "peerCache.handoverRate=2Gi") == ["--handover-rate=2048Mi", "--memory=1024Mi"]
 
 
@@ -189,24 +189,25 @@ def test_the_example_values_fit_the_schemas(helm, example):
     assert [mistake for one in objects for mistake in schemas.mistakes(one)] == []
 
 
-@pytest.mark.parametrize("platform, labels, path", [
-    ("eks", {"node.kubernetes.io/instance-type": "p5.48xlarge"}, "/mnt/k8s-disks/0"),
-    ("gke", {"node.kubernetes.io/instance-type": "a3-highgpu-8g", "cloud.google.com/gke-ephemeral-storage-local-ssd": "true"},
-     "/mnt/stateful_partition/kube-ephemeral-ssd"),
-    ("aks", {"node.kubernetes.io/instance-type": "Standard_ND96isr_H100_v5"}, "/mnt/nvme/larder-cache")])
-def test_the_gpu_example_fits_each_platform(helm, platform, labels, path):
+@pytest.mark.parametrize("platform, pattern, parent", [
+    ("eks", "/mnt/k8s-disks/*", "/mnt/k8s-disks"), ("aks", "/mnt/nvme*", "/mnt"),
+    ("gke", "/mnt/stateful_partition/kube-ephemeral-ssd", "/mnt/stateful_partition/kube-ephemeral-ssd")])
+def test_each_platform_finds_its_local_disks_on_any_instance_type(helm, platform, pattern, parent):
     pods = pod_templates(rendered(helm, "-f", CHART / f"examples/{platform}.yaml", "-f", CHART / "examples/gpu.yaml"))
+    assert "instance-type" not in json.dumps(pods)
+    for pool in "", "-gpu":
+        mounter, node = (pods[f"larder-{name}{pool}"]["spec"]["containers"][0] for name in ("mounter", "node"))
+        assert f"--local-disks={pattern}" in mounter["args"] and {"--local-disks=70%", "--keep-free=20"} <= set(node["args"])
+        assert {"name": "local-disks", "mountPath": parent, "mountPropagation": "HostToContainer"} in mounter["volumeMounts"]
+        assert any(re.fullmatch("--fallback-disk=/.*:50%", word) for word in node["args"])
+        assert ("--memory=6144Mi" in node["args"]) == bool(pool)
 
-    def running_on(node):
-        def selects(pod):
-            (term,) = pod["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
-            return all((node.get(one["key"], "amd64") in one["values"]) == (one["operator"] == "In") for one in term["matchExpressions"])
-        return [name for name, pod in pods.items() if name.startswith("larder-node") and selects(pod["spec"])]
 
-    assert running_on(labels) == ["larder-node-gpu"] and running_on({}) == ["larder-node"]
-    assert running_on({**labels, "node.kubernetes.io/instance-type": "other"}) == ["larder-node-local-ssd" if platform == "gke" else "larder-node"]
-    assert {f"--disk={path}:70%", "--keep-free=20", "--memory=6144Mi"} <= set(pods["larder-node-gpu"]["spec"]["containers"][0]["args"])
-    assert {"path": path, "type": "Directory"} in [one.get("hostPath") for one in pods["larder-mounter-gpu"]["spec"]["volumes"]]
+@pytest.mark.parametrize("values, request_", [
+    ("master.replicas=3", "768Mi"), ("master.resources.limits.memory=512Mi", "128Mi"), ("master.resources.requests.memory=2Gi", "2Gi")])
+def test_a_master_requests_memory_for_one_writable_dataset_within_its_limit(helm, values, request_):
+    pod = pod_templates(rendered(helm, "--set", values))["larder-master"]["spec"]
+    assert {one["resources"]["requests"]["memory"] for one in pod["initContainers"] + pod["containers"]} == {request_}
 
 
 def test_on_openshift_every_pod_may_use_the_scc_that_it_needs(helm):
@@ -230,7 +231,8 @@ def test_each_component_takes_the_usual_settings(helm, folder, component):
               "resources": {"limits": {"cpu": "3"}}}
     (folder / "values.yaml").write_text(json.dumps({component: values, "commonLabels": {"cost": "2"}}))
     objects = [one for one in rendered(helm, "-f", folder / "values.yaml") if one["metadata"]["name"] == f"larder-{component}"]
-    assert [one["metadata"]["annotations"] for one in objects if "annotations" in one["metadata"]] == [{"role": text}, {"own": text}]
+    assert [one["metadata"]["annotations"] for one in objects if "annotations" in one["metadata"]] == [
+        {"role": text}, {"own": text, **({"larder.dev/sizes-follow-nodes": "true"} if component == "operator" else {})}]
     (template,) = pod_templates(objects).values()
     metadata, pod, container = template["metadata"], template["spec"], template["spec"]["containers"][0]
     assert metadata["labels"].items() >= {"team": "1", "cost": "2", "app.kubernetes.io/name": f"larder-{component}"}.items()
@@ -281,6 +283,10 @@ def test_one_value_turns_volume_snapshots_on(helm):
     ("node.memory=128Mi", "node.memory is 128Mi but must be at least"),
     ("node.memory=256Mi,peerCache.rdma=true", "must be at least 320Mi"),
     ("csi.storageClasses.homes.dataset=h,csi.storageClasses.homes.enforceSize=true", "enforceSize needs"),
+    ("node.localDisks=/nvme*", "must start with a directory that has no wildcard"),
+    ("node.localDisks=/var/lib/disk*", "would mount the host's /var/lib over /var/lib/kubelet"),
+    ("node.localDisks=/mnt/*,node.fileRoots={/mnt}", "cannot also be a disk or a file root"),
+    ("node.hostNetwork=true,networkPolicy.enabled=true", "admit the nodes' addresses"),
     ("node.retiredDisks={/var/lib/larder/cache}", "/var/lib/larder/cache is listed twice"),
     ("node.pools.a.values={x},node.pools.b.values={x}", "a node can be in only one pool")])
 def test_values_that_cannot_work_are_refused(helm, value, words):

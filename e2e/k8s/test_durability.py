@@ -249,7 +249,7 @@ def test_retain_outlives_claim_volume_and_namespace(cluster, space):
 def test_retain_counts_before_the_operator_has_seen_it(cluster, space):
     start(space, pvc("a", "scratch"), pod("a", claim("a"), "n1"))
     name = space.get("pvc/a")["spec"]["volumeName"]
-    assert f"use the name of its dataset, {name}" in cluster.kubectl("larder", "pending", f"{space.name}/a", check=False)
+    assert f"{space.name}/{name}: " in cluster.kubectl("larder", "status", f"{space.name}/a")
     space.sh("a", "echo a >/data/f")
     space.kubectl("delete", "pod/a")
     cluster.home.kubectl("scale", "deployment/larder-operator", "--replicas=0")

@@ -257,6 +257,23 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
     assert "ls needs the edit role" in person.run("ls", "data", "--as=ann", "--larder-namespace=cache", status=1)[1]
 
 
+def test_every_command_takes_a_claim(person, pods):
+    annotations = {"larder.dev/dataset": f"{person.space}/data", "larder.dev/directory": "mixed"}
+    person.kube.kubectl("-n", person.space, "create", "-f-", text=json.dumps({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "part", "annotations": annotations},
+        "spec": {"accessModes": ["ReadOnlyMany"], "volumeName": "part", "resources": {"requests": {"storage": "1Gi"}}}}))
+    assert person.run("status", "part")[0].startswith(f"{person.space}/data: version 1")
+    assert person.run("cat", "part", "good")[0] == person.run("cat", "data@1:/mixed/good")[0] == "good"
+    assert person.json("stat", "part:/good")["path"] == "mixed/good"
+    assert person.run("load", "part", "go*")[0] == "1 file, 4 B cached\n"
+    assert person.json("evict", "part")["spec"].items() >= {"dataset": "data", "list": ["mixed"]}.items()
+    assert person.run("load", "part@1", "good", "bad")[0].count("1 file") == 2
+    assert "the latest version is 1" in person.run("sync", "part")[0] and "s3://bucket/" in person.run("doctor", "part")[0]
+    assert "name the Dataset" in person.run("lost", "part", "--remove", status=1)[1]
+    assert "pods/exec" in person.run("cat", "data:/mixed/good", "--as=ann", "--larder-namespace=cache", status=1)[1]
+    pods.unlink()
+
+
 @pytest.fixture
 def tenant(plane, person, pods):  # noqa: F811
     """Runs the plugin as ann, with a larder-browser that the shim reaches in place of the API server's proxy."""
@@ -356,8 +373,8 @@ def test_the_manual_has_the_words_of_the_help():
     page = (ROOT / "docs/man/kubectl-larder.1").read_text().replace("\\-", "-")
     commands = re.findall(r"^  ([a-z]+) ", said("--help"), re.M)
     assert commands == re.findall(r"^\.SS (\w+)", page, re.M) == [
-        "create", "status", "ls", "where", "du", "versions", "diff", "tag", "cp", "undelete", "snapshot", "load", "evict", "sync", "flush", "pending",
-        "lost", "leftovers", "bench", "profile", "top", "ui", "bundle", "backup", "restore", "doctor"]
+        "create", "status", "ls", "stat", "cat", "where", "du", "versions", "diff", "tag", "cp", "undelete", "snapshot", "load", "evict",
+        "sync", "flush", "pending", "lost", "leftovers", "bench", "profile", "top", "ui", "bundle", "backup", "restore", "doctor"]
     assert {option for name in commands for option in re.findall(r"^ +(?:-\w, )?(--[a-z-]+)", said(name, "--help"), re.M)} == set(
         re.findall(r"\\fB(--[a-z-]+)", page))
     assert re.fullmatch(r"kubectl-larder \d+\.\d+\.\d+( \(commit [0-9a-f]{10}\))?\n", said("--version"))

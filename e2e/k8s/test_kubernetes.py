@@ -158,7 +158,7 @@ def test_helm_test_and_the_nodes(cluster):
     assert "dry run" in cluster.kubectl("apply", "--dry-run=server", "-f", "-", text=first)
     cluster.home.wait("cachenodes", "Ready", "--all")
     wait_for("all nodes to tell their sizes", lambda: cluster.kubectl("get", "cachenodes"), LONG,
-             lambda table: len(re.findall(r"^\S+ +True +20Gi +\d+ ", table, re.M)) == len(cluster.nodes))
+             lambda table: len(re.findall(r"^\S+ +True +[\d.]+[GT]i +\d+ ", table, re.M)) == len(cluster.nodes))
 
 
 def test_only_the_pods_of_a_node_need_more_than_the_restricted_level(cluster):
@@ -498,7 +498,7 @@ def test_the_plugin_loads_lists_and_examines(cluster, store, space):
     space.kubectl("create", "rolebinding", "ann", "--clusterrole=view", "--user=ann")
     assert "ls needs the edit role" in plugin("ls", "data", "--as=ann", check=False)
     findings = json.loads(plugin("doctor", "-o", "json"))
-    assert {one["finding"] for one in findings if one["check"] != "machines"} == {"ok"}, findings
+    assert {one["finding"] for one in findings if one["check"] not in ("machines", "sizes")} == {"ok"}, findings
     assert {node for one in findings if one["check"] == "machines" for node in one["of"]} == set(cluster.nodes)
 
 

@@ -54,7 +54,7 @@ def store(cluster):
 def doctor(cluster):
     """By check: the findings that are not ok."""
     said = cluster.kubectl("larder", "doctor", "-A", "--node=n1", "-ojson", check=None)
-    return {one["check"]: (one["finding"], one["detail"]) for one in json.loads(said) if one["finding"] != "ok"}
+    return {one["check"]: (one["finding"], one["detail"]) for one in json.loads(said) if one["finding"] != "ok" and one["check"] != "sizes"}
 
 
 def grant(dataset, scope, *spaces):

@@ -272,3 +272,43 @@ def test_a_listing_follows_its_dataset_and_old_figures_never_look_live(origin, i
     finally:
         os.kill(instance.worker_pid(), signal.SIGCONT)
     browser.shows("#health", "No problems")
+
+
+def test_a_key_for_one_directory_is_led_there(folder, origin, instance, browser):
+    origin.put("team/ours", b"x")
+    (folder / "keys").write_text("AWS_ACCESS_KEY_ID=tenant\nAWS_SECRET_ACCESS_KEY=tenant-secret\nLARDER_DATASETS=default/data/team/\n")
+    instance.start(s3_dataset(origin.endpoint), [*UI, "--ui-keys", folder / "keys"])
+    browser.call("url", url=console_url(instance.output()).replace("//", "//tenant:tenant-secret@"))
+    browser.click("default/data")
+    browser.click("team/")
+    browser.shows("#files tr", "ours")
+
+
+def test_an_outage_is_one_problem_with_its_age_and_next_try(origin, instance, browser):
+    origin.put("dir/f", b"x")
+    instance.start(s3_dataset(origin.endpoint), UI)
+    origin.fault(status=500, code="InternalError")
+    with subprocess.Popen(["cat", instance.mount / "dir/f"], stderr=subprocess.DEVNULL):
+        try:
+            instance.cli("sync", "data", check=1, timeout=300)
+            browser.call("url", url=console_url(instance.output()))
+            browser.shows(".problem", "s3://bucket/", " ago", "next try", "similar")
+            assert browser.texts("#health") == ["1 problem"]
+        finally:
+            origin.heal()
+    (instance.mount / "dir/f").read_bytes()
+    instance.cli("sync", "data", check=0)
+    browser.shows("#health", "No problems")
+
+
+def test_the_files_of_a_removed_dataset_go_and_the_others_keep_their_totals(origin, instance, browser):
+    origin.put("dir/f", b"x")
+    kept, gone = (s3_dataset(origin.endpoint, name, extra="  sync: {mode: OnDemand}\n") for name in ("kept", "gone"))
+    instance.start(f"{kept}---\n{gone}", UI)
+    (instance.mount / "kept/dir/f").read_bytes()
+    browser.call("url", url=console_url(instance.output()) + "#dataset=default/gone")
+    browser.click("Add up directories")
+    browser.shows("#files tr", "dir/", "1 file")
+    instance.cli("apply", "--prune", "-f-", input=kept, check=0)
+    wait_for("the list to go", lambda: "dir/" not in browser.texts("#files")[0], 60)
+    assert instance.json("top", "--raw")["datasets"][0]["store_requests"]["get"] >= 1

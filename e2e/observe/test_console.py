@@ -94,6 +94,31 @@ def test_a_cache_volume_shows_its_evictions_and_is_no_problem_when_full(instance
     assert seen["datasets"][0]["evictions"]["files"] >= 4 and not seen["problems"]
 
 
+@pytest.mark.parametrize("mode", ["Cache", "Scratch"])
+def test_reads_of_a_volume_without_a_store_are_counted(instance, mode):
+    instance.start(f"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {{name: data}}\nspec: {{write: {{mode: {mode}}}}}\n")
+    (instance.mount / "a").write_bytes(bytes(MIB))
+    instance.cli("cat", "data:/a", check=0)
+    read_uncached(instance.mount / "a")
+    total = top(instance)["total"]
+    assert (total["read_bytes"], total["hit_percent"], total["saved_bytes"]) == (2 * MIB, 100, 0)
+
+
+def test_a_key_for_one_directory_sees_that_and_no_figures(folder, origin, instance):
+    for name in "team/a", "team/deep/b", "teams/secret":
+        origin.put(name, b"x")
+    (folder / "keys").write_text(TENANT.replace("default/data", "default/data/team/:rw"))
+    url = console_url(instance.start(s3_dataset(origin.endpoint), [*UI, "--ui-keys", folder / "keys"]).output())
+
+    def ask(path):
+        return request(url + path, login="tenant:tenant-secret")
+    assert ask("api/overview")[1]["datasets"] == [{"name": "default/data", "phase": "READY", "mode": "Snapshot", "directories": ["team/"]}]
+    assert [e["name"] for e in ask("api/files?dataset=data&path=team")[1]["entries"]] == ["a", "deep"]
+    assert ask("api/files?dataset=data&path=team/deep")[0] == 200
+    for kind, path in ("files", ""), ("files", "teams"), ("files", "team/../teams"), ("snapshots", "team"):
+        assert ask(f"api/{kind}?dataset=data&path={path}")[0] == 403, path
+
+
 @pytest.mark.long
 def test_any_node_shows_the_cluster_and_where_stripes_are(folder, instance):
     with peer_cluster.cluster(build_dir(), folder, instance.name, 3, "256Mi", [*UI, "--without=hedging", "--peer-timeout=20"]) as c:

@@ -14,6 +14,7 @@ import time
 
 import pytest
 
+import peer_cluster
 from harness import Origin, both_profiles, build_dir, file_dataset, random_bytes, s3_dataset, wait_for
 from test_cache_kills import kill_node
 from test_lingering import waits_in
@@ -273,3 +274,14 @@ def test_an_upgrade_does_not_fail_because_the_descriptors_of_a_mount_were_lost(f
 def test_an_instance_that_does_not_run_is_told(folder, instance):
     done = upgrade(instance, build_dir())
     assert (done.returncode, done.stderr) == (1, f"larder: instance {instance.name} is not running\n")
+
+
+@pytest.mark.long
+def test_an_upgrade_of_a_local_cluster_reaches_its_nodes(folder, instance):
+    with peer_cluster.cluster(build_dir(), folder, instance.name, 2, "64Mi", []) as c:
+        new = install(folder, "new")
+        done = upgrade(instance, new)
+        assert done.returncode == 0, done.stderr
+        for node in c.nodes:
+            pid = int((instance.run.parent / node.name / "node.pid").read_text())
+            assert os.readlink(f"/proc/{pid}/exe").startswith(str(new))

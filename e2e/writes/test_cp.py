@@ -25,7 +25,7 @@ def cp(instance, *words, check=0):
 def counts(instance, *words, check=0):
     found = json.loads(cp(instance, "--output=json", *words, check=check).stdout)["copy"]
     return {name: int(count) for name, count in found.items()
-            if name not in ("target", "note") and int(count) and not name.startswith("planned")}
+            if name not in ("target", "note") and not name.startswith("planned") and int(count)}
 
 
 def describe(root):

@@ -144,7 +144,7 @@ def test_a_bucket_is_mounted_as_it_was(bucket, instance, monkeypatch):  # noqa: 
         assert done.returncode and message in done.stderr, done.stderr
     for name, value in {**bucket.store.secret, "AWS_ENDPOINT_URL_S3": bucket.store.url}.items():
         monkeypatch.setenv(name, value)
-    done = instance.daemon(f"s3://{bucket.name}/data", "--at", then)
+    done = instance.daemon(f"s3://{bucket.name}/data@{then}")
     assert done.returncode == 0 and then[:10].replace("-", "") in done.stdout, done.stderr
     assert files_of(instance.mount) == {**original, "private": b"1"}
     assert (instance.mount / "private").stat().st_mode & 0o077 == 0
@@ -349,3 +349,21 @@ def test_the_time_before_a_deletion_is_not_that_of_a_file_that_a_shell_had_yet_t
     assert (deleted, replaced) == ("2", "0")
     instance.cli("undelete", "data:/exp", "--at", then, check=0)
     assert files_of(root / "exp") == {"log.txt": b"step 1\n", "done": b""}
+
+
+def test_a_path_takes_a_when_unless_a_file_has_that_name(origin, instance):
+    root = instance.start(document(origin)).mount
+    (root / "run").mkdir()
+    (root / "run/a").write_bytes(b"monday")
+    snapshot(instance, "create", "data:/", "monday")
+    (root / "run/a").unlink()
+    (root / "icon@monday").write_bytes(b"icon")
+    assert out(instance, "cat", f"{root}/run/a@monday") == "monday" and out(instance, "cat", root / "icon@monday") == "icon"
+    assert out(instance, "ls", f"{root}@monday") == "run/\n" and out(instance, "diff", f"{root}/run@monday") == "- run/a\n"
+    assert out(instance, "snapshot", "restore", "data@monday:/run", "--dry-run").startswith("+ /run/a\nwould restore 1 file")
+    for n, words in enumerate([("data@monday", "--to"), ("data", "@monday"), (f"{root}@monday",), ("data", "monday", "--to")]):
+        snapshot(instance, "restore", *words, f"data:/back-{n}")
+        assert files_of(root / f"back-{n}") == {"run/a": b"monday"}
+    instance.cli("cp", f"{root}/run/a@monday", root / "new@monday", check=0)
+    assert (root / "new@monday").read_bytes() == b"monday"
+    assert "--merge" in snapshot(instance, "restore", "data@monday", check=1).stderr

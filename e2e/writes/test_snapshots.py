@@ -23,7 +23,7 @@ MODES = ["Scratch", "WriteBack", "WriteThrough"]
 
 def counts(instance, *words):
     found = json.loads(snapshot(instance, "--output=json", *words).stdout)["copy"]
-    return {name: int(count) for name, count in found.items() if name not in ("target", "note") and int(count)}
+    return {name: int(count) for name, count in found.items() if name not in ("target", "note", "planned_paths") and int(count)}
 
 
 def stored(origin):

@@ -419,3 +419,23 @@ def test_a_snapshot_by_versions_copies_only_what_has_none(minio, instance):
     before = bucket.versions()
     instance.cli("snapshot", "delete", "data", "first", check=0)
     assert bucket.versions() == before and not listed(instance)
+
+
+def test_a_time_follows_a_path_or_a_url(bucket, instance):
+    bucket.put("run/a", b"1")
+    then = now()
+    bucket.delete("run/a")
+    root = instance.start(bucket.document()).mount
+    assert instance.cli("cat", f"s3://{bucket.name}/data/run/a@{then}", check=0).stdout == "1"
+    instance.cli("undelete", f"{root}/run@{then}", check=0)
+    instance.cli("undelete", f"data@{then}:/run", "--to", "data:/again", check=0)
+    assert (root / "run/a").read_bytes() == (root / "again/a").read_bytes() == b"1"
+
+
+def test_a_read_only_dataset_shows_the_deletions_of_its_whole_bucket(bucket, instance):
+    for path in "gone", "kept":
+        bucket.put(path, b"1")
+    bucket.delete("gone")
+    instance.start(secret("keys", bucket.store.secret) + dataset(sources=[s3(bucket.store.url, bucket.name, "data/", "keys")]))
+    assert [int(one["deleted"]) for one in instance.json("versions", "data:/")["bursts"]] == [1]
+    assert "latest" in instance.cli("versions", "data", check=0).stdout

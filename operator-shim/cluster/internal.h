@@ -366,8 +366,9 @@ MUST_CHECK int snapshot_users_apply_dataset(struct controller *c, struct err *er
 /* The file in the nodes' Secret, and in the tenants' ConfigMaps, that has the authority. */
 #define S3_AUTHORITY_FILE "ca.crt"
 
-/* Adds tls.crt, tls.key and the authority to @values: those of the nodes' @secret (may be NULL), or else new ones. */
-MUST_CHECK int s3_certificate_keep(const struct controller *c, const cJSON *secret, cJSON *values,
+/* Puts the files of the certificate for the Service in @home into @values, as they follow from the nodes' @secret (may be NULL) at
+ * @now_s since 1970. It generates what is missing, and advances a replacement. 0 or -errno. */
+MUST_CHECK int s3_certificate_keep(const char *home, int64_t now_s, const cJSON *secret, cJSON *values,
 				   struct err *err);
 
 /* Gives @namespace_ a ConfigMap with the @authority and the system's roots, unless it has that. */

@@ -49,6 +49,18 @@ static void tell_tiers(struct status *s, const Larder__V1__StatusReply *report)
 		status_condition(s, "Degraded", false, REASON_Healthy, "%s", "");
 }
 
+static void tell_advice(struct status *s, const Larder__V1__NodeStatus *node)
+{
+	cJSON *advice = cJSON_CreateArray();
+
+	for (size_t i = 0; i < node->n_advice; i++)
+		s->failed = !json_put(advice, NULL,
+				      json_make("{'message': $s, 'remedy': $s}", node->advice[i]->message,
+						node->advice[i]->remedy)) ||
+			    s->failed;
+	status_put(s, "advice", advice);
+}
+
 static void tell_writes(struct status *s, const Larder__V1__NodeStatus *node)
 {
 	status_number(s, "stagedBytes", node->staged_bytes);
@@ -109,6 +121,7 @@ int reconcile_cache_node(struct controller *c, struct work *w, struct err *err)
 	if (n->report) {
 		tell_tiers(&s, n->report);
 		tell_writes(&s, n->report->node);
+		tell_advice(&s, n->report->node);
 	}
 	const char *why_unguarded = json_string(json_member(c->unguarded, w->key.name));
 	if (*why_unguarded)

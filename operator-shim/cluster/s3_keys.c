@@ -348,7 +348,7 @@ int s3_keys_reconcile(struct controller *c, struct err *err)
 	if (!r)
 		r = store_each(c->store, KIND_GRANT, NULL, add_grant, &survey);
 	if (!r && c->config->s3_generates_certificate)
-		r = s3_certificate_keep(c, secret, values, err);
+		r = s3_certificate_keep(lease.namespace_, clock_wall_ns() / NS_PER_S, secret, values, err);
 	CLEANUP(text_wipe) char *before = api_secret_value(secret, ACCOUNTS_FILE);
 	if (r || !before)
 		return r ? r : -ENOMEM;

@@ -50,6 +50,18 @@ static int start_job(struct controller *c, struct work *w, char *owner, bool lis
 	return r;
 }
 
+/* Secrets are polled, but a sync that follows a change of keys must use the new ones. */
+static bool refresh_secrets(struct controller *c, const struct work *w)
+{
+	json_for_each (source, json_at(w->object, "spec.sources")) {
+		const char *name = json_text(source, "secretRef.name");
+
+		if (*name && (!c->teller || !teller_refresh_secret(c->teller, w->key.namespace_, name)))
+			return false;
+	}
+	return true;
+}
+
 static void put_outcome(struct status *s, const char *request, const Larder__V1__ClusterJob *job)
 {
 	const Larder__V1__JobProgress none = LARDER__V1__JOB_PROGRESS__INIT,
@@ -84,7 +96,8 @@ void sync_reconcile(struct controller *c, struct work *w, struct status *s)
 	int r = operations_find_job(c, w, owner, &found, NULL);
 	const Larder__V1__ClusterJob *job = (const void *)found;
 	if (!r && !job)
-		r = start_job(c, w, owner, strstr(request, SYNC_LISTS_ONLY) != NULL);
+		r = refresh_secrets(c, w) ? start_job(c, w, owner, strstr(request, SYNC_LISTS_ONLY) != NULL)
+					  : -EAGAIN;
 	if (job && job->ended_ns)
 		put_outcome(s, request, job);
 	else

@@ -150,7 +150,21 @@ static bool tier_takes(const struct tier *t, const struct cache_object *o, uint8
 
 size_t object_first_tier(const struct cache_object *o)
 {
-	return get_le32(o->id.bytes + 1);
+	const struct storage *s = &o->cache->storage;
+	uint64_t total = 0;
+
+	/* Each disk gets objects in proportion to its size, or a small one would evict them much sooner. */
+	for (size_t i = 0; i < s->tier_count; i++)
+		total += s->tiers[i].kind == CACHE_TIER_DISK ? s->tiers[i].config.bytes_max : 0;
+	uint64_t at = (uint64_t)((double)total * get_le32(o->id.bytes + 1) / 0x1p32);
+	for (size_t i = 0; i < s->tier_count; i++) {
+		uint64_t bytes = s->tiers[i].kind == CACHE_TIER_DISK ? s->tiers[i].config.bytes_max : 0;
+
+		if (at < bytes)
+			return i;
+		at -= bytes;
+	}
+	return 0;
 }
 
 /* Queued buffers count eightfold: they show that the disk is behind now, and the rest only that it will have work. */

@@ -25,3 +25,12 @@ void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text)
 	if (at < MIN(s->n_warnings, 64u))
 		s->history_warnings |= UINT64_C(1) << at;
 }
+
+void dataset_status_warn_of_outage(Larder__V1__DatasetStatus *s, char *text)
+{
+	size_t at = s->n_warnings;
+
+	dataset_status_warn(s, text);
+	if (at < MIN(s->n_warnings, 64u))
+		s->store_warnings |= UINT64_C(1) << at;
+}

@@ -36,12 +36,14 @@ static int contact_stores(struct node_dataset *d, const struct source_set *set, 
 		int r = s ? source_contact(s, &d->task.cancel, &contact, &why) : 0;
 		if (r == -ECANCELED)
 			return err_set(err, r, "%s is being deleted, or this node is shutting down", d->name);
-		if (r == -ERR_UNREACHABLE)
-			return err_set(
-				err, r,
-				"this node cannot reach the store of source %zu: %.200s; check its endpoint, and that"
-				" the larder-node pods can connect to it",
-				i, why.text);
+		if (r != -ERR_UNREACHABLE)
+			continue;
+		char url[128];
+		(void)dataset_source_text(&set->spec->sources[i], url, sizeof url);
+		return err_set(err, r,
+			       "this node cannot reach the store of %s: %.200s; check its endpoint, and that"
+			       " the larder-node pods can connect to it",
+			       url, why.text);
 	}
 	return 0;
 }

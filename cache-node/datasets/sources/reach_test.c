@@ -58,7 +58,7 @@ static void pods_before_and_after_the_question_are_counted(void **state)
 	node_dataset_note_admit(d);
 	assert_int_equal(node_dataset_reach(d, INT64_MAX, &err), -ERR_UNREACHABLE);
 	node_dataset_note_admit(d);
-	assert_status(d, "cannot reach the store of source 0", 2);
+	assert_status(d, "cannot reach the store of s3://", 2);
 }
 
 static void a_mended_spec_is_not_blamed(void **state)

@@ -292,10 +292,11 @@ void dataset_health_report(struct node_dataset *d, int64_t sync_began_ns, Larder
 	}
 	if (sync_began_ns && h->list_retry.at_ns > sync_began_ns && is_current(&h->list_retry)) {
 		s->sync_retry = escape_printable(mem_strdup(h->list_retry.err.text));
-		dataset_status_warn(s, mem_printf("the listing is retrying: %s", h->list_retry.err.text));
+		dataset_status_warn_of_outage(
+			s, mem_printf("the listing is retrying: %s", h->list_retry.err.text));
 	} else if (is_outage(&h->read_retry) || is_outage(&h->list_retry)) {
 		const struct last_retry *retry = is_outage(&h->read_retry) ? &h->read_retry : &h->list_retry;
-		dataset_status_warn(
+		dataset_status_warn_of_outage(
 			s,
 			mem_printf(
 				"requests to the store are failing and being retried: %s; check the store, and the network to it",

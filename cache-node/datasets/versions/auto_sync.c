@@ -128,6 +128,8 @@ void auto_sync_report(const struct node_dataset *d, int64_t periodic_ns, Larder_
 	const struct dataset *spec = d->set->spec;
 	const struct schedule *schedule = sync_state_get(d).schedule;
 
+	if (schedule->has_failed && d->last_error && d->sources_ready)
+		s->failed_ns = wall_time_of(schedule->ended_ns);
 	if (periodic_ns && has_listings(spec))
 		s->next_sync_ns = wall_time_of(periodic_ns);
 	if (is_listed_on_request(spec) && !spec->version)

@@ -124,8 +124,8 @@ static int64_t next_due_ns(const struct schedule *s, const struct sync_run *run)
 		limit_ns = s->phase_ns + SCHEDULE_HOLD_NS;
 	int64_t quick_ns = MAX(run->began_ns + QUICK_NS, 2 * run->ended_ns - run->began_ns);
 
-	if (run->has_failed)
-		return MAX(usual_ns, s->paid_ns);
+	if (run->has_failed) /* without a longer pause, because the failure shows as a problem until the next listing */
+		return MAX(run->ended_ns + MAX(SCHEDULE_PAUSE_NS, cost_of(run)), s->paid_ns);
 	switch (s->phase) {
 	case PHASE_HOLDING:
 		return MAX(MAX(MIN(s->rest_ns, limit_ns), run->ended_ns + QUICK_NS),

@@ -151,12 +151,14 @@ static int read_blob(struct content *c, uint64_t stream, const struct extent *x,
 
 	if (fetched) {
 		memcpy(buffer, fetched + (x->offset - whole->offset), x->length);
+		c->volume->files->read_bytes += stream ? x->length : 0;
 		return 0;
 	}
 	int r = spilled_is_known(c, x) ? -EREMOTE : replicas_read(c->volume, &c->holder, x, whole, buffer);
 
 	if (r == -EREMOTE)
 		return spilled_read(c, stream, x, buffer, err);
+	c->volume->files->read_bytes += stream && !r ? x->length : 0;
 	if (r == -EHOSTUNREACH || r == -EHOSTDOWN || r == -ENODATA)
 		return err_set(err, r, "no reachable node has the staged data of %s", c->reply->inode->name);
 	return r;

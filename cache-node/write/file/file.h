@@ -28,6 +28,7 @@ uint64_t *files_tend(struct volume *v, size_t *ret_count);
 bool files_note_flush(struct volume *v, int64_t time_ns);
 /* On this node, since the volume was opened. */
 uint64_t files_written_bytes(const struct volume *v);
+uint64_t files_read_bytes(const struct volume *v);
 /* Keep writers out while the file's streamed upload is taken from it. NULL, without the lock, if the file stays busy. */
 struct stream **file_lock_stream(struct volume_file *f);
 void file_unlock_stream(struct volume_file *f);

@@ -60,10 +60,11 @@ struct volume_files {
 	int64_t started_ns;
 	atomic_bool has_no_former_journals;
 	_Atomic uint64_t written_bytes;
-	_Atomic uint64_t commits;   /* by this node */
-	atomic_uint dirty_files;    /* whose dirty_ns is set */
-	atomic_uint locked_files;   /* on which a handle may hold a lock */
-	_Atomic int64_t flushed_ns; /* the namespace's time of the last flush that this node has heard of */
+	_Atomic uint64_t read_bytes; /* of staged data, by programs; the cache counts the rest */
+	_Atomic uint64_t commits;    /* by this node */
+	atomic_uint dirty_files;     /* whose dirty_ns is set */
+	atomic_uint locked_files;    /* on which a handle may hold a lock */
+	_Atomic int64_t flushed_ns;  /* the namespace's time of the last flush that this node has heard of */
 	_Atomic uint64_t read_versions[251];     /* of Scratch files that were opened for reading */
 	struct size_limits *_Atomic size_limits; /* owned; NULL until a directory is known to have one */
 	_Atomic int64_t unlimited_until_ns;      /* when to look for such a directory again */

@@ -257,6 +257,8 @@ static int read_piece(struct volume_file *f, const struct piece *p, uint64_t str
 		memset(buffer, 0, x->length);
 	if (r == -ENOENT)
 		return -ESTALE;
+	if (!r && stream && !p->content)
+		f->volume->files->read_bytes += x->length;
 	if (p->content)
 		(void)content_drop_if_lost(p->content, &(int){r});
 	/* This request was made for the size of the lost version, to which the kernel would pad the reply. It asks again. */

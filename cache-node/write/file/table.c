@@ -139,6 +139,11 @@ bool file_can_be_named(const struct volume_file *f)
 	return f->writers && (file_is_linked(f) || file_state(f).name == NAME_TEMPORARY);
 }
 
+uint64_t files_read_bytes(const struct volume *v)
+{
+	return v->files->read_bytes;
+}
+
 uint64_t files_written_bytes(const struct volume *v)
 {
 	return v->files->written_bytes;

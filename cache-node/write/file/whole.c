@@ -116,3 +116,8 @@ bool volume_file_is_evictable(struct volume_file *f)
 {
 	return volume_evicts(f->volume);
 }
+
+bool volume_is_cache(const struct volume *v)
+{
+	return volume_evicts(v);
+}

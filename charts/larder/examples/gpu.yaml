@@ -1,10 +1,10 @@
-# Sizes for GPU nodes with about 192 CPUs, 2 TiB of memory and NVMe disks. Pass it after eks.yaml, gke.yaml or aks.yaml, which say where
-# that platform has the disks of the pool `gpu`. docs/guides/sizing.md explains the figures.
+# Reserves CPUs and memory for Larder on GPU nodes with about 192 CPUs, which it otherwise shares with the pods there. Pass it after
+# eks.yaml, gke.yaml or aks.yaml. NVIDIA's GPU Operator sets this label; any other one that your large nodes have works too.
 node:
   pools:
     gpu:
-      values: [p4d.24xlarge, p5.48xlarge, a3-highgpu-8g, Standard_ND96isr_H100_v5]
-      # Enough for 67 million cached objects.
+      label: nvidia.com/gpu.count
+      values: ["8"]
       memory: 32Gi
       buffers: 6Gi
       cpu: "8"

@@ -2,6 +2,7 @@
 master:
   replicas: 1
   storage: 1Gi
+  resources: {requests: {memory: 128Mi}}
 operator:
   replicas: 1
 node:

@@ -118,6 +118,9 @@ ports:
 {{- range $i, $disk := .disks }}
 - {name: disk-{{ $i }}, mountPath: {{ quote $disk.path }}}
 {{- end }}
+{{- with include "larder.localDisksParent" . }}
+- {name: local-disks, mountPath: {{ quote . }}, mountPropagation: HostToContainer}
+{{- end }}
 {{- end }}
 
 {{- define "larder.hostVolumes" -}}
@@ -126,12 +129,35 @@ ports:
 {{- range $i, $disk := .disks }}
 - {name: disk-{{ $i }}, hostPath: {path: {{ quote $disk.path }}, type: {{ dig "create" true $disk | ternary "DirectoryOrCreate" "Directory" }}}}
 {{- end }}
+{{- with include "larder.localDisksParent" . }}
+- {name: local-disks, hostPath: {path: {{ quote . }}, type: DirectoryOrCreate}}
+{{- end }}
 {{- end }}
 
 {{/* A size of the form that the schema allows, as a number of mebibytes. */}}
 {{- define "larder.mebibytes" -}}
 {{- $units := dict "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "M" 1000000 "G" 1000000000 "T" 1000000000000 -}}
 {{ div (mulf (regexFind "^[0-9.]+" .) (get $units (regexFind "[MGT]i?$" .)) | int64) 1048576 }}
+{{- end }}
+
+{{/* ROOT: whether the release was installed before 0.7.0, and so keeps the default sizes that it had. */}}
+{{- define "larder.keepsSizes" -}}
+{{- with lookup "apps/v1" "Deployment" .Release.Namespace "larder-operator" }}
+{{- if not (hasKey (.metadata.annotations | default dict) "larder.dev/sizes-follow-nodes") }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* ROOT: the masters' resources as JSON. The default request stays within the limit. */}}
+{{- define "larder.masterResources" -}}
+{{- $given := .Values.master.resources | default dict }}{{ $limit := dig "limits" "memory" "1Ti" $given | toString }}
+{{- $hasRoom := and (regexMatch "^[0-9.]+[MGT]i?$" $limit) (ge (include "larder.mebibytes" $limit | int) 768) }}
+{{- $request := and $hasRoom (not (include "larder.keepsSizes" .)) | ternary "768Mi" "128Mi" }}
+{{- mergeOverwrite (dict "requests" (dict "memory" $request)) $given | toJson }}
+{{- end }}
+
+{{/* POOL: the host directory that has all of its local disks, or nothing. */}}
+{{- define "larder.localDisksParent" -}}
+{{ regexReplaceAll `/[^/]*\*.*$` (.localDisks | default "") "" }}
 {{- end }}
 
 {{/* The size of a disk, for --disk. */}}

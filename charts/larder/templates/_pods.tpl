@@ -128,7 +128,8 @@ seccompProfile: {type: RuntimeDefault}
 {{- range index . 0 }}{{ print "- " (toJson .) | nindent (index $ 1) }}{{ end }}
 {{- end }}
 
-{{/* ROOT: a JSON list with the `node` values of each pool, plus `name` and the node selector `expressions`.
+{{/* ROOT: a JSON list with the `node` values of each pool, plus `name` and the node selector `expressions`, and
+with sizes in place of "auto".
 The last entry has no name and covers all remaining nodes. */}}
 {{- define "larder.pools" -}}
 {{- $node := omit .Values.node "pools" }}{{ $pools := list }}{{ $taken := dict }}
@@ -154,7 +155,14 @@ The last entry has no name and covers all remaining nodes. */}}
 {{- with get $taken $label }}{{ $excluded = append $excluded (dict "key" $label "operator" "NotIn" "values" .) }}{{ end }}
 {{- end }}
 {{- with $excluded }}{{ $_ := set $node "expressions" . }}{{ end }}
-{{- append $pools $node | toJson }}
+{{- $pools = append $pools $node | deepCopy }}{{ $keepsSizes := include "larder.keepsSizes" . | empty | not }}
+{{- range $pools }}
+{{- if eq .memory "auto" }}{{ $_ := set . "memory" (ternary "4Gi" "32Gi" $keepsSizes) }}{{ end }}
+{{- range .disks }}
+{{- if eq .size "auto" }}{{ $_ := set (set . "isFallback" true) "size" (ternary "20Gi" "50%" $keepsSizes) }}{{ end }}
+{{- end }}
+{{- end }}
+{{- toJson $pools }}
 {{- end }}
 
 {{/* ROOT: whether drain guards can be used. The policy that limits the operator's pods needs Kubernetes 1.30. */}}

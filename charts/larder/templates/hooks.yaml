@@ -73,6 +73,14 @@ kind: DaemonSet
             {{- end }}
           resources: {{ toJson $.Values.mounter.resources }}
           volumeMounts: {{- include "larder.hostMounts" $pool | nindent 12 }}
+        {{- with $pool.localDisks }}
+        - name: local-disks
+          {{- include "larder.image" (list $ "mounter") | nindent 10 }}
+          {{- include "larder.privileged" $.Values.mounter | nindent 10 }}
+          args: [--wipe-disks, "65532", {{ quote . }}]
+          resources: {{ toJson $.Values.mounter.resources }}
+          volumeMounts: {{- include "larder.hostMounts" $pool | nindent 12 }}
+        {{- end }}
       containers:
         - name: done
           {{- include "larder.image" (list $ "mounter") | nindent 10 }}

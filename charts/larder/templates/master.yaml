@@ -1,5 +1,5 @@
 {{- if include "larder.enabled" . }}
-{{- $master := .Values.master }}{{ $count := int $master.replicas }}
+{{- $master := .Values.master }}{{ $count := int $master.replicas }}{{ $resources := include "larder.masterResources" . }}
 {{- range $i := until $count }}
 ---
 apiVersion: v1
@@ -30,7 +30,7 @@ kind: StatefulSet
           {{- include "larder.image" (list . "master") | nindent 10 }}
           {{- include "larder.unprivileged" $master | nindent 10 }}
           args: [ca, init, --ca=/run/ca, --domain={{ .Release.Namespace }}.larder, --secret={{ .Release.Namespace }}/larder-ca]
-          resources: {{ toJson $master.resources }}
+          resources: {{ $resources }}
           volumeMounts: [{name: ca-copy, mountPath: /run/ca}]
         - name: identity
           {{- include "larder.image" (list . "master") | nindent 10 }}
@@ -40,7 +40,7 @@ kind: StatefulSet
             - {name: NUMBER, valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}}
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
             {{- include "larder.items" (list $master.env 12) }}
-          resources: {{ toJson $master.resources }}
+          resources: {{ $resources }}
           volumeMounts:
             - {name: ca-copy, mountPath: /run/ca}
             - {name: identity, mountPath: /etc/larder/identity}
@@ -76,7 +76,7 @@ kind: StatefulSet
             {{- include "larder.logArgs" . | nindent 12 }}
             {{- include "larder.items" (list $master.extraArgs 12) }}
           env: *environment
-          resources: {{ toJson $master.resources }}
+          resources: {{ $resources }}
           volumeMounts:
             - {name: ca, mountPath: /etc/larder/ca, readOnly: true}
             - {name: identity, mountPath: /etc/larder/identity}

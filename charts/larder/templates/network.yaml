@@ -18,6 +18,11 @@ admits only what Larder needs. An existing one keeps its form, whatever is added
 {{- end }}
 {{- end }}
 {{- $restricted := or .Values.networkPolicy.enabled $isolated }}
+{{- range include "larder.pools" . | fromJsonArray }}
+{{- if and .hostNetwork $restricted (not $.Values.networkPolicy.extraIngress) }}
+{{- fail "with node.hostNetwork, the NetworkPolicy cannot recognize larder-node; admit the nodes' addresses to the ports 7068 to 7071 in networkPolicy.extraIngress" }}
+{{- end }}
+{{- end }}
 {{- if or $restricted (not (has "*" $scrapers)) }}
 # What goes out is left alone: stores and the API server are anywhere.
 apiVersion: networking.k8s.io/v1

@@ -59,6 +59,7 @@ kind: DaemonSet
             {{- range $node.disks }}
             - {{ print "--tier=" .path | quote }}
             {{- end }}
+            - {{ print "--local-disks=" ($node.localDisks | default "") | quote }}
             {{- range $node.retiredDisks }}
             - {{ print "--tier=" . | quote }}
             {{- end }}
@@ -116,6 +117,10 @@ kind: DaemonSet
       {{- include "larder.pod" (list $ "node" $node) | nindent 6 }}
       {{- include "larder.hostAffinity" (list $ $node (and $node.name (list "larder-node"))) | nindent 6 }}
       {{- include "larder.securityContext" (list $selinux $node.podSecurityContext) | nindent 6 }}
+      {{- if $node.hostNetwork }}
+      hostNetwork: true
+      dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
       containers:
         - name: node
           {{- include "larder.image" (list $ "node") | nindent 10 }}
@@ -145,8 +150,9 @@ kind: DaemonSet
             - --memory={{ $buffers }}Mi
             {{- end }}
             {{- range $node.disks }}
-            - {{ printf "--disk=%s:%s" .path (include "larder.diskSize" .size) | quote }}
+            - {{ printf "--%sdisk=%s:%s" (and .isFallback $node.localDisks | empty | ternary "" "fallback-") .path (include "larder.diskSize" .size) | quote }}
             {{- end }}
+            - --local-disks={{ include "larder.diskSize" ($node.localDiskSize | default "70%") }}
             {{- range $node.retiredDisks }}
             - {{ print "--retired-disk=" . | quote }}
             {{- end }}
@@ -162,6 +168,7 @@ kind: DaemonSet
             {{- include "larder.items" (list $node.extraArgs 12) }}
           env:
             {{- include "larder.nodeEnv" (list $ $node) | trim | nindent 12 }}
+            - {name: LARDER_CPU_REQUEST, valueFrom: {resourceFieldRef: {resource: requests.cpu, divisor: 1m}}}
             {{- with and $rdma $peers.rdmaProvider }}
             - {name: FI_PROVIDER, value: {{ quote . }}}
             {{- end }}

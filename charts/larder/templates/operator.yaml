@@ -9,7 +9,8 @@ metadata: {{- include "larder.local" (list . "operator") | nindent 2 }}
 ---
 apiVersion: apps/v1
 kind: Deployment
-{{ include "larder.workload" (list $ "operator" $operator) }}
+{{- $sizes := include "larder.keepsSizes" . | empty | ternary (dict "larder.dev/sizes-follow-nodes" "true") dict }}
+{{ include "larder.workload" (list $ "operator" (set (deepCopy $operator) "annotations" (merge $sizes ($operator.annotations | default dict)))) }}
     spec:
       {{- /* Without an operator, status stays as it was. Kubernetes would leave both on a dead node for five minutes. */}}
       {{- $tolerations := $operator.tolerations | default list }}

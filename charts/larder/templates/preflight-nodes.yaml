@@ -56,8 +56,9 @@
 {{- range $pool.disks }}{{ $paths = append $paths .path }}{{ end }}
 {{- /* preflight.yaml checks the disks that the pool has had; this is for a node that changes pool. */}}
 {{- $paths = concat $paths $pool.installedPaths }}
+{{- $local := printf "^%s$" ($pool.localDisks | default "" | replace "." `\.` | replace "*" "[^/]*") }}
 {{- range $status.tiers }}
-{{- if and (eq .kind "NVMe") (ne .state "Failed") (not (has .name $paths)) }}
+{{- if and (eq .kind "NVMe") (ne .state "Failed") (not (has .name $paths)) (not (regexMatch $local .name)) }}
 {{- fail (printf "%s on node %s may hold written data; add it to %s.retiredDisks, so that Larder moves that data"
       .name $name ($pool.name | empty | ternary "node" (print "node.pools." $pool.name))) }}
 {{- end }}

@@ -2,7 +2,7 @@
 {{- /* Creates nothing. Fails early on values, or a cluster, that cannot work. */}}
 {{- range $pool := include "larder.pools" . | fromJsonArray }}
 {{- $key := $pool.name | empty | ternary "node" (print "node.pools." $pool.name) }}
-{{- if not (or $pool.name $pool.disks $.Values.node.pools ($.Values.claimPool).enabled (include "larder.mebibytes" $pool.dram | int)) }}
+{{- if not (or $pool.name $pool.disks $pool.localDisks $.Values.node.pools ($.Values.claimPool).enabled (include "larder.mebibytes" $pool.dram | int)) }}
 {{- fail (printf "a node needs a cache tier: set %s.disks or %s.dram" $key $key) }}
 {{- end }}
 {{- $peers := $.Values.peerCache | default dict }}
@@ -18,6 +18,20 @@
 {{- if or (eq . $path) (hasPrefix (print $path "/larder/") (print . "/")) }}
 {{- fail (printf "%s is listed twice in %s.disks and %s.retiredDisks, or is inside another cache directory" . $key $key) }}
 {{- end }}
+{{- end }}
+{{- end }}
+{{- if $pool.localDisks }}
+{{- $parent := include "larder.localDisksParent" $pool }}
+{{- if or (not $parent) (regexMatch `/\.\.?(/|$)` $pool.localDisks) }}
+{{- fail (printf "%s.localDisks must start with a directory that has no wildcard, like /mnt/nvme*; list other disks in %s.disks" $key $key) }}
+{{- end }}
+{{- range list $.Values.csi.kubeletDir "/var/lib/larder" "/var/log/pods" "/dev" "/etc" "/proc" "/run" "/sys" "/usr" }}
+{{- if or (hasPrefix (print $parent "/") (print . "/")) (hasPrefix (print . "/") $parent) }}
+{{- fail (printf "%s.localDisks would mount the host's %s over %s; list those disks in %s.disks" $key $parent . $key) }}
+{{- end }}
+{{- end }}
+{{- if has $parent (concat $paths ($pool.fileRoots | default list) ($pool.writableFileRoots | default list)) }}
+{{- fail (printf "%s is the directory of %s.localDisks, so it cannot also be a disk or a file root" $parent $key) }}
 {{- end }}
 {{- end }}
 {{- $mounter := lookup "apps/v1" "DaemonSet" $.Release.Namespace (list "larder-mounter" $pool.name | compact | join "-") }}

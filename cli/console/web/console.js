@@ -153,6 +153,7 @@ function sizingCard({sizing}) {
 function problemsCard(problems, aside) {
   return problems.length > 0 && card("Problems", aside, problems.map((p) => el("div.problem",
     el("div.row.muted", datasetLink(p.dataset), p.node && el("span", p.node), p.time_ms > 0 && el("span", `${age(p.time_ms)} ago`),
+      p.retry_ms > 0 && el("span", p.retry_ms > overview.time_ms ? `next try in ${duration(p.retry_ms - overview.time_ms)}` : "next try is due"),
       p.similar && el("span.badge", `${p.similar} similar`)),
     el("p", el("bdi", p.message)), el("p.remedy", p.remedy))));
 }
@@ -281,7 +282,7 @@ function overviewPage() {
     problemsCard(problems.slice(0, 2), problems.length > 2 && link({page: "activity"}, `Show all ${problems.length}`)),
     throughputCard(total),
     card("Datasets", null, datasets.length === 0 ? empty("There are no datasets that you may read.") : table(byName(datasets), {
-      Name: (d) => [datasetLink(d.name), d.version > 0 && el("small", contents(d))],
+      Name: (d) => [datasetLink(d.name), d.version > 0 && el("small", contents(d)), d.directories && el("small", "Only some directories")],
       State: (d) => badge(d.phase),
       Cached: (d) => (d.cached_percent === undefined ? cached(d) : meter(d.cached_percent)),
       "#Hit ratio": hitRatio,
@@ -300,6 +301,11 @@ function overviewPage() {
 function datasetPage(name) {
   const d = overview.datasets.find((item) => item.name === name);
   if (!d) return empty("This dataset does not exist, or you may not read it.");
+  if (d.directories) {
+    return [el("h1.row", name, badge(d.phase)), card("Your directories", null, table(d.directories, {
+      Name: (path) => link({dataset: name, path: path.split("/").filter(Boolean).map(toHex).join(".")}, el("bdi", path)),
+    }))];
+  }
   return [
     el("h1.row", name, badge(d.phase)),
     trafficTiles(d, tile("Cached", d.cached_percent === undefined ? cached(d) : `${d.cached_percent}%`, contents(d) + quota(d))),
@@ -447,8 +453,9 @@ async function showFiles(isRepeat) {
   const focused = files.contains(document.activeElement) && document.activeElement.rel;
   listing.request?.abort();
   const mine = listing = {};
-  files.hidden = !dataset;
-  if (!dataset) return;
+  const directories = overview?.datasets.find((d) => d.name === dataset)?.directories;
+  files.hidden = !dataset || directories?.every((one) => !`${directoryOf({path}).map(fromHex).join("/")}/`.startsWith(one)) === true;
+  if (files.hidden) return;
   if (snapshots) {
     await showSnapshots(dataset);
     return;
@@ -466,7 +473,7 @@ async function showFiles(isRepeat) {
     if (listing !== mine) return;
     if (!isRepeat) files.replaceChildren();
     update(files, el("div.heading", el("h2", link({dataset}, "Files"), crumbs),
-      el("div.row", el("div.row", pager), link({dataset, snapshots: 1}, "Snapshots"), form)), body);
+      el("div.row", el("div.row", pager), !directories && link({dataset, snapshots: 1}, "Snapshots"), form)), body);
     if (focused && !isRepeat) files.querySelector(`[rel=${focused}]`)?.focus({preventScroll: true});
   };
   const again = action("Refresh", () => showFiles(true));

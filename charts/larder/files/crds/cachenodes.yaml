@@ -146,6 +146,20 @@ spec:
                   items:
                     type: string
                   x-kubernetes-list-type: atomic
+                advice:
+                  description: Large local disks that are unused, and limits that keep the node from its speed.
+                  type: array
+                  maxItems: 256
+                  items:
+                    type: object
+                    properties:
+                      message:
+                        description: What the node has found.
+                        type: string
+                      remedy:
+                        description: The chart value to set.
+                        type: string
+                  x-kubernetes-list-type: atomic
                 tiers:
                   description: The node's cache tiers.
                   type: array
