@@ -681,7 +681,6 @@ static void delete_beside_a_silent_node(void)
 	NsInode n;
 
 	start_cluster(true);
-	pause_for(NS_PER_S); /* all nodes have started by then */
 	must(make_directory(enter(0), "a"));
 	must(make_directory(enter(0), "b"));
 	put_file(enter(0), "a/seen");

@@ -56,9 +56,11 @@ struct session {
 
 /* What only matters between several nodes. The tables are indexed by a hash, and a collision only costs time. */
 struct sharing {
-	struct notice_range
-		changed[INODE_SLOTS]; /* the notices that the last changes of some inodes depend on */
-	struct notice_range early;    /* those that have revoked unchanged items */
+	struct changed_inode {
+		uint64_t id;                 /* 0: it stands for all inodes of its slot */
+		struct notice_range depends; /* the notices that the last changes depend on */
+	} changed[INODE_SLOTS];
+	struct notice_range early; /* those that have revoked unchanged items */
 	struct removal_runs removals;
 	struct import {
 		uint64_t number, dir, node;
@@ -380,17 +382,32 @@ static void widen(const struct observation *o, struct notice_range *r, struct no
 		     : (struct notice_range){MIN(r->first, more.first), MAX(r->last, more.last)};
 }
 
-static struct notice_range *slot_of(const struct observation *o, uint64_t inode)
+static struct changed_inode *slot_of(const struct observation *o, uint64_t inode)
 {
 	return &o->dataset->sharing->changed[(inode * UINT64_C(0x9e3779b97f4a7c15) >> 32) % INODE_SLOTS];
+}
+
+static void depend_on(const struct observation *o, uint64_t inode)
+{
+	const struct changed_inode *slot = slot_of(o, inode);
+
+	if (!slot->id || slot->id == inode)
+		widen(o, &o->wait->depends, slot->depends);
+}
+
+static void note_changed(const struct observation *o, uint64_t inode)
+{
+	struct changed_inode *slot = slot_of(o, inode);
+	bool is_free = slot->depends.last < o->first_blocking;
+
+	slot->id = is_free || slot->id == inode ? inode : 0;
+	widen(o, &slot->depends, o->wait->depends);
 }
 
 /* Whatever shows a name has read its directory. */
 static void observe_read(struct txn *t, uint64_t inode)
 {
-	const struct observation *o = t->observer;
-
-	widen(o, &o->wait->depends, *slot_of(o, inode));
+	depend_on(t->observer, inode);
 }
 
 /* These show paths without reading their inodes. */
@@ -416,10 +433,10 @@ static void note_dependencies(const struct txn *t, const struct observation *o, 
 		widen(o, &o->wait->depends, d->sharing->early);
 	for (const struct txn_item *i = t->items; i; i = i->next)
 		if (revokes(&i->item))
-			widen(o, &o->wait->depends, *slot_of(o, i->item.id));
+			depend_on(o, i->item.id);
 	for (const struct txn_item *i = t->items; i; i = i->next)
 		if (i->item.changed)
-			widen(o, slot_of(o, i->item.id), o->wait->depends);
+			note_changed(o, i->item.id);
 }
 
 /* ---- series of deletions ---- */
@@ -751,7 +768,7 @@ static void begin_sharing(const struct observation *o)
 	struct sharing *sharing = o->dataset->sharing = mem_calloc(1, sizeof *sharing);
 
 	for (size_t i = 0; sharing && i < INODE_SLOTS; i++)
-		widen(o, &sharing->changed[i], (struct notice_range){0, o->dataset->sequence});
+		widen(o, &sharing->changed[i].depends, (struct notice_range){0, o->dataset->sequence});
 }
 
 static int answer(struct sessions *s, struct txn *t, struct namespace_reply *ret,
