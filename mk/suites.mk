@@ -65,7 +65,7 @@ suite-write-mutants: $(WRITE_SIMS) ## those simulations notice when a safety rul
 
 RESTORE_SEEDS ?= 20
 suite-writes: build ## training jobs beside sick nodes, undo with real programs, and RESTORE_SEEDS new seeds of restores
-	@$(E2E) -s e2e/writes/test_write_fleet.py e2e/writes/test_restore_programs.py $(ARGS)
+	@$(E2E) -s e2e/writes/test_write_fleet.py e2e/writes/test_restore_programs.py e2e/writes/test_write_databases.py $(ARGS)
 	@LARDER_RESTORE_SEEDS=$(RESTORE_SEEDS) $(E2E) -n 2 e2e/writes/test_restore_property.py $(ARGS)
 
 # The simulator must find each planted defect with three of five seeds within MUTANT_STEPS.

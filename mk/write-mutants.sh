@@ -89,6 +89,7 @@ mutant delegation-late-rename 'a_late*' common/namespace/delegated_tree.c 's/q->
 mutant delegation-late-chmod 'the_chmod*' common/namespace/tree/names.c 's/ || !seen)/ || seen || !seen)/'
 mutant delegation-late-holder 'a_damaged_last*' $node/recovery.c 's/d->take_over_ns = clock_mono_ns();/d->take_over_ns = d->return_ns;/'
 mutant delegation-late-replica 'a_damaged_last*' $node/recovery.c 's/clock_mono_ns() < d->return_ns/false/'
+mutant delegation-exclusive-stays-here 'an_exclusive*' $node/holder.c 's/&& q->exclusive ?/\&\& false ?/'
 mutant delegation-no-flush 'closed_files*' cache-node/write/staging/log.c 's/fdatasync(l->fd)/fsync(l->fd)/'
 mutant delegation-no-checkpoint 'closed_files*' cache-node/write/staging/log.c 's/syncfs(fd)/fsync(fd)/'
 
@@ -130,6 +131,19 @@ simulation=$build/cache-node/write/databases_test.o
 joint=common/namespace/changes/joint_claims.c
 mutant database-sent-alone 'a_flush*' common/namespace/upload/claim.c 's/ || joint_claim(t, c, prepare))/)/'
 mutant database-keeps-its-age 'a_flush*' $joint 's/share_age(c, since_ns);//'
+mutant database-sent-late 'a_claim*' common/namespace/sharing/commit.c 's/joint_is_needed(t, own, n)/false/'
+mutant database-journal-only-logged 'a_journal*' $joint 's/return d && !delegation_is_overdue/return !d \&\& d \&\& !delegation_is_overdue/'
+mutant database-waits-in-a-cycle 'the_order*' $joint 's/takes_part(partner) && !plan_leads_to(t, partner, c)/takes_part(partner)/'
+mutant database-sealed-in-a-transaction 'a_flush*' common/namespace/changes/cuts.c 's/!joint_prevents_seal(t, c, n, how)/true/'
+mutant database-names-nothing 'a_flush*' $joint 's/if (!is_earlier)/if (!is_earlier \&\& false)/'
+mutant database-names-its-own-moment 'a_flush*' $joint 's/if (!is_earlier)/if (!is_earlier || true)/'
+mutant database-log-emptied-first 'a_flush*' $joint 's/n && n->size ? 0/n ? 0/'
+
+simulation=$build/cache-node/write/kills_test.o
+mutant kept-sync-counts-as-close 'a_fragment*' common/namespace/sharing/commit.c 's/ && (t->q->error || t->q->closed))/)/'
+mutant kept-fragment-is-renamed-over 'a_fragment*' common/namespace/tree/rename.c 's/if (kept_file_outranks(/if (false \&\& kept_file_outranks(/'
+mutant kept-without-a-name 'a_fragment*' common/namespace/undo/rollback.c 's/ && !kept_file_name(t, c->path))/ \&\& false)/'
+mutant kept-answered-request-is-late 'a_late*' common/namespace/records/unanswered.c 's/upload_ns - 1, upload_ns + 1, began_ns/upload_ns, upload_ns + 1, began_ns/'
 
 simulation="$build/cache-node/fuse/writable/requests_test.o $fuse_wraps"
 fuse=cache-node/fuse/writable
@@ -155,6 +169,9 @@ mutant disk-listing-ends-at-an-error 'the_log_is_sent*' $staging/blobs.c 's/r = 
 mutant disk-forgotten-log-goes 'forgotten*' $node/recovery.c 's/else if (!r && !known)/else if (!r \&\& false)/'
 mutant disk-restore-sorted-early 'restore_leaves_orphans_of*' $staging/collect.c 's/r = !sees_all ? -EAGAIN/r = !sees_all \&\& false ? -EAGAIN/'
 mutant disk-gate-ignores-restores 'restore_leaves*' $staging/delete.c 's/if (!p->restored_ns || restore_is_sorted/if (p->dataset || restore_is_sorted/'
+mutant disk-gate-takes-failed-checkpoint 'the_gate*' $staging/delete.c 's/!written && !synced ?/!written || !synced ?/'
+mutant disk-gate-takes-failed-link 'the_gate*' $staging/delete.c 's/!= 0 && errno != EEXIST)$/!= 0 \&\& errno == EXDEV)/'
+mutant disk-gate-takes-unsynced-orphan 'the_gate*' $staging/delete.c 's/blob < 0 || fdatasync(blob) != 0/blob < 0/'
 mutant disk-gate-prunes-logs 'pruning*' $staging/delete.c 's/return is_segment(name) ? -EPERM : is_blob/return is_blob/'
 
 simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps

@@ -10,13 +10,25 @@
 #define DATABASE "app/db"
 #define DIGITS   4
 #define TORN     (-1)
+#define PADDING  (UINT64_C(1100) << 10) /* a claim does not include the content of such a file */
+
+/* What the store had at some moment. */
+struct remains {
+	struct object pages, log; /* without a key if it had none */
+	int flushed;
+	bool is_at_rest;
+};
 
 static struct {
-	bool has_wal, stops;
+	bool has_wal, keeps_log, stops;
 	const char *log_path;
+	const struct fiber *program;
 	struct volume_file *database, *log;
 	int committed, logged;
 	int newest_stored; /* that the store has had in a sound state */
+	int flushed;
+	struct remains remains[100];
+	size_t moments;
 } db;
 
 /* ---- what a new cluster would find ---- */
@@ -27,13 +39,12 @@ static int number_at(const char *text)
 }
 
 /* The last transaction after a recovery, or TORN. */
-static int stored_state(void)
+static int state_of(const struct object *pages, const struct object *log)
 {
-	const struct object *pages = object_at(DATABASE), *log = object_at(db.log_path);
-
 	if (!pages)
 		return TORN;
-	int a = number_at(pages->text), b = number_at(pages->text + DIGITS);
+	const char *text = pages->large ? (const char *)pages->large : pages->text;
+	int a = number_at(text), b = number_at(text + DIGITS);
 
 	if (!log || !*log->text)
 		return a == b ? a : TORN;
@@ -44,9 +55,55 @@ static int stored_state(void)
 	return db.has_wal ? last : first;
 }
 
+static int stored_state(void)
+{
+	return state_of(object_at(DATABASE), object_at(db.log_path));
+}
+
+/* Only those that a new cluster must refuse, or must accept. */
+static void keep_remains(bool is_at_rest)
+{
+	const struct object *log = object_at(db.log_path);
+
+	if (is_at_rest || stored_state() < db.flushed)
+		db.remains[db.moments++ % LENGTH(db.remains)] = (struct remains){
+			*object_at(DATABASE), log ? *log : (struct object){}, db.flushed, is_at_rest};
+}
+
 static void note_stored_state(UNUSED const struct object *former)
 {
 	db.newest_stored = MAX(db.newest_stored, stored_state());
+	keep_remains(false);
+}
+
+static void copy_object(const struct object *o, size_t number)
+{
+	const struct text key = text_of("copies/%zu/%s", number, o->key + strlen("app/"));
+
+	if (*o->key)
+		store_set(key.s, o->text, o->tag, true);
+}
+
+/* A copy of the bucket that keeps the tags is as foreign as the bucket of a lost cluster. As SQLite does, it opens no empty log. */
+static void open_remains(void)
+{
+	size_t count = MIN(db.moments, LENGTH(db.remains));
+	struct text read;
+
+	for (size_t i = 0; i < count; i++) {
+		copy_object(&db.remains[i].pages, i);
+		copy_object(&db.remains[i].log, i);
+	}
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(EXPIRE)}));
+	for (size_t i = 0; i < count; i++) {
+		const struct remains *r = &db.remains[i];
+		const struct text log = text_of("copies/%zu/%s", i, db.log_path + strlen("app/"));
+		int result = *r->log.text ? read_file(enter(1), log.s, &read) : 0;
+
+		require(result == (r->is_at_rest ? 0 : -EIO), "%s, with the state %d after a flush of %d: %s",
+			log.s, state_of(&r->pages, &r->log), r->flushed,
+			result ? err_text(result) : "it opens");
+	}
 }
 
 /* No time passes during this call. */
@@ -71,7 +128,10 @@ static bool is_being_sent(void)
 
 static void require_one_moment(void)
 {
-	require(stored_state() != TORN || is_being_sent(), "the database and its log do not fit");
+	if (is_being_sent())
+		return;
+	require(stored_state() != TORN, "the database and its log do not fit");
+	keep_remains(true);
 }
 
 /* ---- the program ---- */
@@ -81,21 +141,26 @@ static void pause_briefly(void)
 	fiber_sleep((int64_t)below(below(20) ? 60 * NS_PER_MS : 3 * NS_PER_S));
 }
 
+static void write_page(uint64_t page, int number)
+{
+	uint64_t offset = page * DIGITS;
+
+	must(volume_write(db.database, nullptr, &offset, (const uint8_t *)text_of("%0*d", DIGITS, number).s,
+			  DIGITS));
+	must(volume_sync(db.database));
+}
+
 static void write_pages(int number)
 {
 	for (uint64_t page = 0; page < 2; page++) {
-		uint64_t offset = page * DIGITS;
-
-		must(volume_write(db.database, nullptr, &offset,
-				  (const uint8_t *)text_of("%0*d", DIGITS, number).s, DIGITS));
-		must(volume_sync(db.database));
+		write_page(page, number);
 		pause_briefly();
 	}
 }
 
 static void begin_log(void)
 {
-	must(create_file(enter(0), db.log_path, &db.log));
+	must(open_path(enter(0), db.log_path, true, &db.log));
 	must(append(db.log, text_of("%0*d", DIGITS, db.committed).s));
 	must(volume_sync(db.log));
 	db.logged = 0;
@@ -103,9 +168,12 @@ static void begin_log(void)
 
 static void end_log(void)
 {
+	if (db.keeps_log)
+		must(volume_truncate(db.log, nullptr, 0, false));
 	must(volume_sync_closed(db.log));
 	volume_close(TAKE(db.log), true);
-	must(remove_path(enter(0), db.log_path, false));
+	if (!db.keeps_log)
+		must(remove_path(enter(0), db.log_path, false));
 }
 
 static void commit(void)
@@ -190,6 +258,7 @@ static bool flush(bool outlasts_errors)
 	}
 	require(db.newest_stored >= committed, "a flush after transaction %d has stored only %d", committed,
 		db.newest_stored);
+	db.flushed = committed;
 	return true;
 }
 
@@ -199,6 +268,7 @@ static struct fiber *start_program(void)
 	world.one_lost_reply_in = 200;
 	db.has_wal = below(2);
 	db.log_path = db.has_wal ? DATABASE "-wal" : DATABASE "-journal";
+	db.keeps_log = !below(4);
 	must(make_directory(enter(0), "app"));
 	save(enter(0), DATABASE, "00000000");
 	converge();
@@ -215,8 +285,9 @@ static void end_program(struct fiber *program)
 	fibers.current->group = 0;
 	fiber_join(program);
 	converge();
-	require(stored_state() == db.committed && count_objects(nullptr) == 1,
+	require(stored_state() == db.committed && count_objects(nullptr) == 1u + db.keeps_log,
 		"the last state is not stored");
+	open_remains();
 }
 
 static void flush_a_busy_database(void)
@@ -253,6 +324,70 @@ static void flush_while_the_store_refuses(void)
 	end_program(program);
 }
 
+static void require_sound(UNUSED const struct object *former)
+{
+	require(!object_at(DATABASE) || object_at(db.log_path) || stored_state() != TORN,
+		"the store has half a transaction without its journal");
+}
+
+static int64_t delay_one_content_request(const NsRequest *q)
+{
+	if (q->op != NS_OP(CONTENT) || fibers.current == db.program)
+		return 0;
+	world.delay_ns = nullptr;
+	return 5 * NS_PER_S;
+}
+
+static int64_t delay_records(const NsRequest *q)
+{
+	return q->delegation_sequence ? 3 * NS_PER_S : 0;
+}
+
+/* The database is claimed alone, and its content is asked for in the middle of the next transaction. */
+static void begin_a_transaction_after_the_claim(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	db.log_path = DATABASE "-journal";
+	must(make_directory(enter(0), "app"));
+	save(enter(0), DATABASE, "00000000");
+	converge();
+	must(open_path(enter(0), DATABASE, true, &db.database));
+	db.program = fibers.current;
+	world.check = require_sound;
+	world.delay_ns = delay_one_content_request;
+	must(volume_write(db.database, nullptr, &(uint64_t){PADDING}, (const uint8_t *)"end", 3));
+	must(volume_sync(db.database));
+	(void)ns_reply_free(ask_other_node((NsRequest){NS_REQUEST(FLUSH)}));
+	for (int64_t end_ns = fibers.now_ns + 60 * NS_PER_S; world.delay_ns; fiber_sleep(NS_PER_MS))
+		require(fibers.now_ns < end_ns, "the database is not claimed");
+	begin_log();
+	write_page(0, 1);
+	fiber_sleep(20 * NS_PER_S);
+	(void)flush(true);
+	require(object_at(DATABASE)->large && stored_state() == 0, "the transaction is not stored");
+}
+
+/* A node answers for the names in the directory, and is slow to send the record of the journal. */
+static void log_only_the_journal(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	db.log_path = DATABASE "-journal";
+	must(make_directory(enter(0), "app"));
+	converge();
+	save(enter(0), DATABASE, "00000000"); /* a new file waits for no delegation in the order */
+	must(open_path(enter(0), DATABASE, true, &db.database));
+	world.check = require_sound;
+	world.delay_ns = delay_records;
+	world_use_delegations();
+	begin_log();
+	enter(0)->all->config.burst_files = VOLUME_BURST_FILES; /* the database is not adopted */
+	write_page(0, 1);
+	(void)ns_reply_free(ask_other_node((NsRequest){NS_REQUEST(FLUSH)}));
+	fiber_sleep(20 * NS_PER_S);
+	(void)flush(true);
+	require(object_at(db.log_path) && stored_state() == 0, "the transaction is not stored");
+}
+
 /* Each database replaces an object, and so waits for the new logs of both. */
 static void close_databases_that_keep_their_logs(void)
 {
@@ -271,6 +406,8 @@ static void close_databases_that_keep_their_logs(void)
 
 SCENARIO(a_flush_stores_one_moment, flush_a_busy_database, SCHEDULES / 5)
 SCENARIO(a_refusal_ends_the_flush, flush_while_the_store_refuses, SCHEDULES / 10)
+SCENARIO(a_claim_sends_no_later_transaction, begin_a_transaction_after_the_claim, SCHEDULES / 20)
+SCENARIO(a_journal_in_a_delegation_goes_first, log_only_the_journal, SCHEDULES / 10)
 SCENARIO(the_order_forms_no_cycle, close_databases_that_keep_their_logs, SCHEDULES / 5)
 
 int main(int argc, char **argv)
@@ -278,6 +415,8 @@ int main(int argc, char **argv)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_flush_stores_one_moment),
 		cmocka_unit_test(a_refusal_ends_the_flush),
+		cmocka_unit_test(a_claim_sends_no_later_transaction),
+		cmocka_unit_test(a_journal_in_a_delegation_goes_first),
 		cmocka_unit_test(the_order_forms_no_cycle),
 	};
 

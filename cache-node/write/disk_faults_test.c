@@ -6,6 +6,7 @@
  */
 #include "cache-node/datasets/catch_up.h"
 #include "cache-node/write/orphans.h"
+#include "cache-node/write/staging/delete.h"
 #include "cache-node/write/test_disk.h"
 #include "cache-node/write/test_faults.h"
 
@@ -421,6 +422,60 @@ static void disk_is_replaced(void)
 	require_stored();
 }
 
+/* ---- the gate alone: the recoveries above have a further copy, or check a second time ---- */
+
+#define GATE_BLOB    "0000000000000001-1"
+#define GATE_SEGMENT STAGING_LOG_PREFIX "1"
+
+static int gate_fd;
+
+static void write_payload(const char *name)
+{
+	CLEANUP(fd_close) int fd = openat(gate_fd, name, O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+
+	must(fd_pwrite_full(fd, disk_payload(0).s, strlen(disk_payload(0).s), 0));
+}
+
+/* A write is durable only in a log segment, and its blob is not synced yet. */
+static void use_gate(void *(*step)(void *node))
+{
+	int root_fd = world.nodes[0].root_fd;
+
+	fibers_kill(1);
+	CHECK(mkdirat(root_fd, "gate", 0700) == 0 && mkdirat(root_fd, "gate/staged", 0700) == 0);
+	gate_fd = openat(root_fd, "gate/staged", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+	write_payload(GATE_SEGMENT);
+	disk_start();
+	write_payload(GATE_BLOB);
+	disk_acknowledge(0);
+	disk.group = 1;
+	run_step(step);
+	require(disk.fails_at || faccessat(gate_fd, GATE_SEGMENT, F_OK, 0) != 0, "the segment has stayed");
+}
+
+static void *checkpoint_segment(UNUSED void *node)
+{
+	(void)!staging_delete(gate_fd, GATE_SEGMENT, proof_of_checkpoint(0, syncfs(gate_fd)));
+	return nullptr;
+}
+
+static void *orphan_blob(UNUSED void *node)
+{
+	if (staging_delete(gate_fd, GATE_BLOB, proof_of_orphan(NAMESPACE, 1)) == 0)
+		(void)!staging_delete(gate_fd, GATE_SEGMENT, proof_of_checkpoint(0, 0));
+	return nullptr;
+}
+
+static void segment_is_checkpointed(void)
+{
+	use_gate(checkpoint_segment);
+}
+
+static void blob_is_orphaned(void)
+{
+	use_gate(orphan_blob);
+}
+
 /* ---- the sweep ---- */
 
 static uint64_t number_from(const char *variable, uint64_t usual)
@@ -436,11 +491,11 @@ static uint64_t number_from(const char *variable, uint64_t usual)
 #define USUAL_STRIDE (getenv("LARDER_FEW_SEEDS") ? 151 : 19)
 #endif
 
-static void sweep(void (*scenario)(void))
+static void sweep(void (*scenario)(void), uint64_t usual_stride)
 {
 	struct schedule s = {.scenario = scenario,
 			     .seed = number_from("SEED", number_from("LARDER_FIRST_SEED", 1))};
-	uint64_t stride = number_from("LARDER_STRIDE", USUAL_STRIDE);
+	uint64_t stride = number_from("LARDER_STRIDE", usual_stride);
 
 	disk.fails_at = (unsigned)number_from("CALL", 0);
 	disk.fault = (enum disk_fault)number_from("FAULT", FAULT_ONCE);
@@ -461,10 +516,10 @@ static void sweep(void (*scenario)(void))
 	}
 }
 
-#define SWEEP(name, scenario)                 \
-	static void name(UNUSED void **state) \
-	{                                     \
-		sweep(scenario);              \
+#define SWEEP(name, scenario)                  \
+	static void name(UNUSED void **state)  \
+	{                                      \
+		sweep(scenario, USUAL_STRIDE); \
 	}
 
 /* docs/semantics.md#a-closed-or-synced-file-is-safe */
@@ -483,6 +538,12 @@ SWEEP(discarding_one_orphan_leaves_the_others, masters_are_lost)
 SWEEP(pruning_after_a_restore_leaves_orphans, dataset_is_deleted_after_restore)
 SWEEP(moving_to_another_disk_loses_nothing, disk_is_replaced)
 
+static void the_gate_takes_no_failed_step(UNUSED void **state)
+{
+	sweep(segment_is_checkpointed, 1);
+	sweep(blob_is_orphaned, 1);
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -500,6 +561,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(discarding_one_orphan_leaves_the_others),
 		cmocka_unit_test(pruning_after_a_restore_leaves_orphans),
 		cmocka_unit_test(moving_to_another_disk_loses_nothing),
+		cmocka_unit_test(the_gate_takes_no_failed_step),
 	};
 
 	disk.calls =

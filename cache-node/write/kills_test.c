@@ -131,6 +131,72 @@ static void a_kill_loses_no_appended_version(void **state)
 	run_some_schedules(kill_after_an_append, SCHEDULES / 2);
 }
 
+/* A run that was killed later has synced before, which makes no closed version. */
+static void kill_after_a_sync(void)
+{
+	struct volume_file *f = nullptr;
+
+	if (!has_behavior(NS_KEPT_COPIES))
+		return;
+	use_default_patterns();
+	store_set("r.json", "closed", NULL, true);
+	world.check = require_closed_version;
+	kill_rewrite("r.json", "first");
+	must(open_path(enter(0), "r.json", true, &f));
+	must(append(f, "+synced"));
+	must(volume_sync(f));
+	must(append(f, "+half"));
+	volume_note_write(f, 0, 0, -EOWNERDEAD);
+	(void)!volume_sync_closed(f);
+	volume_close(f, true);
+	kill_rewrite("r.json", "third");
+	converge();
+	require(is_stored("r.json", "third") && count_objects(NULL) == 2, "the copies are wrong");
+}
+
+/* As a job does that saves under a temporary name. */
+static void rename_a_fragment_onto_a_closed_version(void)
+{
+	if (!has_behavior(NS_KEPT_COPIES))
+		return;
+	use_default_patterns();
+	store_set("r.json", "closed", NULL, true);
+	store_set("next.pt", "next", NULL, true);
+	world.check = require_closed_version;
+	kill_rewrite("r.json", "half");
+	kill_rewrite("next.pt", "fragment");
+	require(count_conflicts(NS_REASON(WRITER_KILLED)) == 1, "the fragment is not kept");
+	must(rename_path(enter(1), "next.pt", "r.json"));
+	converge();
+	require(is_stored("r.json", "next") && count_objects(NULL) == 2 &&
+			count_conflicts(NS_REASON(REPLACED_BY_KILLED)) == 1,
+		"the closed version is not the only copy");
+}
+
+/* The prefix of the source leaves room for the path, but not for the name of a copy. */
+static void kill_where_no_copy_has_a_name(void)
+{
+	static char prefix[1000];
+
+	if (!has_behavior(NS_KEPT_COPIES))
+		return;
+	use_default_patterns();
+	memset(prefix, 'p', sizeof prefix - 1);
+	world.source_spec.setting[SOURCE_PREFIX] = prefix;
+	store_set("r.json", "closed", NULL, true);
+	world.check = require_closed_version;
+	kill_rewrite("r.json", "half");
+	converge();
+	require(is_stored("r.json", "closed") && fails_flush(), "the rewrite is not undone and reported");
+}
+
+static void a_fragment_never_displaces_the_closed_version(void **state)
+{
+	run_some_schedules(kill_after_a_sync, SCHEDULES / 10);
+	run_some_schedules(rename_a_fragment_onto_a_closed_version, SCHEDULES / 10);
+	run_some_schedules(kill_where_no_copy_has_a_name, SCHEDULES / 10);
+}
+
 static void kill_another_writer(void)
 {
 	static const struct {
@@ -397,7 +463,7 @@ static void deliver_an_upload_late(void)
 	world.store_never_stalls = true;
 	store_set("d/db", "rows", NULL, true);
 	world.delayed_key = "d/db-journal";
-	world.repeats_delayed = arrival && below(2); /* then the answered upload has the same tag */
+	world.repeats_delayed = below(2);
 	save(enter(0), "d/db-journal", "hot");
 	flush_all();
 	const struct object answered = *object_at("d/db-journal");
@@ -613,6 +679,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(no_flush_hides_an_undo_from_another),
 		cmocka_unit_test(a_late_upload_brings_no_deleted_file_back),
 		cmocka_unit_test(a_kill_loses_no_appended_version),
+		cmocka_unit_test(a_fragment_never_displaces_the_closed_version),
 		cmocka_unit_test(an_undo_fails_a_flush_until_the_path_is_written_again),
 		cmocka_unit_test(a_second_writer_costs_no_closed_version),
 		cmocka_unit_test(the_store_always_has_a_winner_that_nobody_has_read),

@@ -24,6 +24,7 @@
 #include "cache-node/write/volumes.h"
 #include "common/base/mem.h"
 #include "common/base/text.h"
+#include "common/namespace/batch.h"
 #include "common/namespace/policy.h"
 #include "common/namespace/sessions.h"
 #include "common/source/write/driver.h"
@@ -103,6 +104,7 @@ static struct {
 	uint64_t one_lost_reply_in, queries, calls; /* of the masters */
 	uint64_t listings;                          /* of directories of the store */
 	bool only_counts;                           /* the tables are not checked after each mutation */
+	int64_t (*delay_ns)(const NsRequest *q);    /* of a request on its way to the masters */
 	void (*on_call)(void);
 	bool verbose, delegates, is_starting;
 	bool knows_other_nodes;    /* in test_pair.h: with one log, a node does not count as alone */
@@ -137,9 +139,10 @@ static struct validator etag_of(const struct object *o)
 	return v;
 }
 
-/* @text NULL deletes. */
-static void store_set(const char *key, const char *text, const char *tag, bool foreign)
+/* @content NULL deletes. */
+static void store_set_object(const char *key, const struct object *content, const char *tag, bool foreign)
 {
+	const char *text = content ? content->text : NULL;
 	struct object *o = object_at(key);
 	const struct object former = o ? *o : (struct object){0};
 
@@ -148,12 +151,22 @@ static void store_set(const char *key, const char *text, const char *tag, bool f
 		       foreign ? "others" : "larder", key, text ? text : "(deleted)");
 	o = o ? o : object_at("");
 	CHECK(o);
-	*o = (struct object){.written_ns = fibers.now_ns, .foreign = foreign};
+	*o = content ? *content : (struct object){};
+	o->written_ns = fibers.now_ns;
+	o->foreign = foreign;
 	(void)snprintf(o->key, sizeof o->key, "%s", text ? key : "");
-	(void)snprintf(o->text, sizeof o->text, "%s", text ? text : "");
 	(void)snprintf(o->tag, sizeof o->tag, "%s", tag ? tag : "");
 	if (!foreign && world.check)
 		world.check(*former.key ? &former : NULL);
+}
+
+/* @text NULL deletes. */
+UNUSED static void store_set(const char *key, const char *text, const char *tag, bool foreign)
+{
+	struct object content = {};
+
+	(void)snprintf(content.text, sizeof content.text, "%s", text ? text : "");
+	store_set_object(key, text ? &content : NULL, tag, foreign);
 }
 
 static bool fault_strikes(void)
@@ -191,7 +204,7 @@ static bool is_temporary(const char *key)
 }
 
 /* @content NULL deletes. */
-static int change_object(struct write_job *job, const struct object *content)
+static int change_object(struct write_job *job, const struct object *content, const char *tag)
 {
 	const struct object *o = object_at(job->key);
 	const struct validator etag = o ? etag_of(o) : (struct validator){0};
@@ -203,11 +216,9 @@ static int change_object(struct write_job *job, const struct object *content)
 		return write_fail(job, -ERR_CONFLICT, NULL);
 	if (is_temporary(job->key))
 		return 0;
-	store_set(job->key, content ? content->text : NULL, job->attributes.tag, false);
+	store_set_object(job->key, content, tag, false);
 	if (content) {
-		struct object *stored = object_at(job->key);
-		stored->large = content->large;
-		stored->size = content->size;
+		const struct object *stored = object_at(job->key);
 		job->result.validator = etag_of(stored);
 		world.stored_bytes += size_of_object(stored);
 	}
@@ -267,10 +278,16 @@ static int model_put(struct write_job *job, const struct source_body *body)
 		(void)snprintf(world.delayed.tag, sizeof o.tag, "%s", job->attributes.tag);
 		if (!world.repeats_delayed)
 			return write_fail(job, -ERR_UNREACHABLE, NULL);
+		const char *counter = tag_counter(job->attributes.tag);
+
 		world.repeats++;
+		if (counter) { /* as web_call.c does */
+			memcpy(o.tag, world.delayed.tag, sizeof o.tag);
+			o.tag[counter - job->attributes.tag]++;
+		}
 	}
 	if (!r && (r = send_request(job, VERB_PUT)) == 0)
-		return change_object(job, &o);
+		return change_object(job, &o, *o.tag ? o.tag : job->attributes.tag);
 	(void)mem_free(o.large);
 	return r;
 }
@@ -284,14 +301,14 @@ static int model_copy(struct write_job *job, const struct source_original *from)
 
 	if (!r && (!o || !validator_equal(&etag, &from->validator)))
 		r = write_fail(job, -ERR_CONFLICT, NULL);
-	return r ? r : change_object(job, &original);
+	return r ? r : change_object(job, &original, job->attributes.tag);
 }
 
 static int model_remove(struct write_job *job)
 {
 	int r = send_request(job, VERB_DELETE);
 
-	return r || !object_at(job->key) ? r : change_object(job, NULL);
+	return r || !object_at(job->key) ? r : change_object(job, NULL, NULL);
 }
 
 static const struct write_driver model_driver = {.conditions = CONDITIONS_ENFORCED,
@@ -364,6 +381,27 @@ static void serve_request(uint64_t dataset, bool mutation, struct slice request,
 		fibers_wake(&world.sessions);
 }
 
+static int64_t delay_of(struct slice request)
+{
+	NsRequest *q = larder__ns__request__unpack(nullptr, request.len, request.p);
+	int64_t delay_ns = q && world.delay_ns ? world.delay_ns(q) : 0;
+
+	larder__ns__request__free_unpacked(q, nullptr);
+	return delay_ns;
+}
+
+static void delay_call(struct slice call)
+{
+	int64_t longest_ns = batch_is(call) ? 0 : delay_of(call);
+
+	for (struct slice part; batch_next(&call, &part);) {
+		int64_t delay_ns = delay_of(part);
+
+		longest_ns = MAX(longest_ns, delay_ns);
+	}
+	fiber_sleep(longest_ns);
+}
+
 /* A mutation sometimes arrives twice, as after a lost reply. */
 static int call_namespace(struct namespace_channel *channel, bool mutation, struct slice request,
 			  unsigned timeout_ms, struct namespace_reply *ret, UNUSED struct err *err)
@@ -376,6 +414,8 @@ static int call_namespace(struct namespace_channel *channel, bool mutation, stru
 	if (outage_ns > timeout_ms * NS_PER_MS)
 		return -ETIMEDOUT;
 	world.calls++;
+	if (world.delay_ns)
+		delay_call(request);
 	if (world.on_call)
 		world.on_call();
 	if (node < NODES)

@@ -355,6 +355,13 @@ static int check_name(struct volume_file *f, unsigned flags)
 	return r ? r : file_refresh(f);
 }
 
+static int check_log(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = file_content(f);
+
+	return mirror_check_log(file_volume(f), c->reply->inode);
+}
+
 /* A failure ends with the last close of the earlier writers, which may be under way. */
 static bool stays_failed(struct volume_file *f)
 {
@@ -422,6 +429,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		r = volume_evicts(v) ? file_require_whole(f, flags & OPEN_TO_READ) : await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
+	if (!r)
+		r = check_log(f);
 	if (r == -ESTALE)
 		forget_cached_inode(v, inode);
 	if (!r && !write && volume_evicts(v))

@@ -80,7 +80,7 @@ static bool agrees_with_store(struct filter *f, struct changed_key k)
 {
 	struct source_writer writer;
 	struct source_object object = {0};
-	uint64_t scope, inode;
+	struct tag_fields tag;
 
 	if (store_writer(f->volume, &writer, NULL) != 0)
 		return false;
@@ -92,8 +92,7 @@ static bool agrees_with_store(struct filter *f, struct changed_key k)
 	k.time_ns = object.written_ns;
 	enum verdict verdict = compare(f, &k);
 	return verdict == KNOWN ||
-	       (verdict == PENDING && sscanf(object.tag, UPLOAD_TAG_START, &scope, &inode) == 2 &&
-		inode == f->inode);
+	       (verdict == PENDING && tag_parse(object.tag, &tag) && tag.inode == f->inode);
 }
 
 /* The marker of an incomplete directory cannot hide one that is shown already. */

@@ -1,8 +1,6 @@
 /*
  * Tells the masters which upload has written a listed object, if that may be one that they never got an answer to.
  */
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "cache-node/write/mirror/private.h"
@@ -17,12 +15,11 @@ uint64_t store_tag_scope(const struct volume *v, const char *path, int64_t resto
 
 int64_t store_upload_ns(const struct volume *v, const char *path, int64_t restored_ns, const char *tag)
 {
-	uint64_t scope, inode, version, began_ns;
+	struct tag_fields parsed;
 
-	return ns_format_has(v->format, NS_LATE_UPLOADS) &&
-			       sscanf(tag, UPLOAD_TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 &&
-			       scope == store_tag_scope(v, path, restored_ns)
-		       ? (int64_t)began_ns
+	return ns_format_has(v->format, NS_LATE_UPLOADS) && tag_parse(tag, &parsed) &&
+			       parsed.scope == store_tag_scope(v, path, restored_ns)
+		       ? parsed.began_ns + parsed.repeats
 		       : 0;
 }
 

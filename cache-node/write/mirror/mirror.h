@@ -8,19 +8,21 @@
 
 #include "cache-node/write/delegation/delegation.h"
 #include "cache-node/write/direct.h"
+#include "cache-node/write/mirror/tag.h"
 #include "common/namespace/stored_xattrs.h"
 #include "common/source/write.h"
 
-/* The tag of an upload starts with its scope and its inode. */
-#define UPLOAD_TAG_START  "%" PRIx64 "-%" PRIx64
-#define UPLOAD_TAG_FORMAT UPLOAD_TAG_START "-%" PRIx64 "-%" PRIx64 /* then the version, and when it began */
+/* ---- databases.c ---- */
+
+/* -EIO if @n is the log of a database, and the store has them from different moments. -ESTALE: look its name up again. */
+[[nodiscard]] int mirror_check_log(struct volume *v, const NsInode *n);
 
 /* ---- late_uploads.c ---- */
 
 /* The scope of the tags at @path, after the restore of @restored_ns. */
 uint64_t store_tag_scope(const struct volume *v, const char *path, int64_t restored_ns);
 
-/* For Inode.upload_ns: 0 unless @tag has that scope. */
+/* For Inode.upload_ns: 0 unless @tag has that scope. Each repeated request counts as a nanosecond later. */
 int64_t store_upload_ns(const struct volume *v, const char *path, int64_t restored_ns, const char *tag);
 
 /* ---- records.c ---- */

@@ -45,9 +45,10 @@ struct volume_mirror {
 	_Atomic int64_t failing_until_ns;
 	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
 	_Atomic uint64_t uploads_ended;
-	atomic_uint refresh_count;   /* queued or running */
-	_Atomic uint64_t walked_dir; /* the last one whose entries were asked for all at once */
-	atomic_uint walked_hits;     /* lookups that the cache has answered in it since */
+	atomic_uint refresh_count;         /* queued or running */
+	_Atomic uint64_t walked_dir;       /* the last one whose entries were asked for all at once */
+	atomic_uint walked_hits;           /* lookups that the cache has answered in it since */
+	_Atomic uint64_t matched_logs[64]; /* of databases.c: hashes of the pairs that have passed */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct list imports;

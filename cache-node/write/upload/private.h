@@ -74,6 +74,10 @@ int upload_refusal_code(int code);
 
 /* The tag of an upload that begins in the state of @reply. */
 void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1]);
+/* The same for the upload of @content under @claim: it counts its requests, and names the objects that it outdates. */
+[[nodiscard]] int upload_tag_of_claim(const struct volume *v, const struct source_writer *writer,
+				      const NsChange *claim, const NsReply *content,
+				      char ret[SOURCE_TAG_MAX + 1], struct err *err);
 
 /* ---- send.c: puts the content of a file into the store ---- */
 struct send_request {

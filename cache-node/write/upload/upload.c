@@ -2,7 +2,6 @@
  * Carries out claimed changes in the store. Every write is conditional on the object that the namespace knows there.
  */
 #include <errno.h>
-#include <inttypes.h>
 #include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -65,22 +64,6 @@ int upload_refusal_code(int code)
 		       : -EIO;
 }
 
-bool upload_tag_cluster(const char *tag, uint32_t *ret)
-{
-	char *end;
-
-	*ret = (uint32_t)(strtoull(tag, &end, 16) >>
-			  32); /* the path changes only the lower half of the scope */
-	return end != tag && *end == '-';
-}
-
-void upload_tag(const struct volume *v, const NsReply *reply, uint64_t version, char ret[SOURCE_TAG_MAX + 1])
-{
-	(void)snprintf(ret, SOURCE_TAG_MAX + 1, UPLOAD_TAG_FORMAT,
-		       store_tag_scope(v, reply->path, reply->totals->restored_ns), reply->inode->id, version,
-		       (uint64_t)reply->totals->clock_ns);
-}
-
 static void report_object(struct upload *u, const struct source_object *o)
 {
 	volume_object_set(u->volume, &u->object, u->change->path, o);
@@ -101,21 +84,34 @@ static void report_attributes(struct upload *u, const NsInode *n)
 /* Whether @o is an upload whose result was never recorded. An older tag can also be on someone else's copy or edit. */
 static bool is_unrecorded_upload(struct upload *u, const struct source_object *o)
 {
-	uint64_t scope, began_ns;
+	struct tag_fields tag;
 
-	return sscanf(o->tag, UPLOAD_TAG_FORMAT, &scope, &u->uploaded.id, &u->uploaded.version, &began_ns) ==
-		       4 &&
-	       scope == store_tag_scope(u->volume, u->change->path, u->restored_ns) &&
-	       (int64_t)began_ns >= u->change->settled_ns;
+	if (!tag_parse(o->tag, &tag))
+		return false;
+	u->uploaded.id = tag.inode;
+	u->uploaded.version = tag.version;
+	return tag.scope == store_tag_scope(u->volume, u->change->path, u->restored_ns) &&
+	       tag.began_ns >= u->change->settled_ns;
 }
 
 static bool has_own_tag(const struct upload *u, const struct source_object *o)
 {
-	uint64_t scope, inode, version, began_ns;
+	struct tag_fields tag;
 
-	return sscanf(o->tag, UPLOAD_TAG_FORMAT, &scope, &inode, &version, &began_ns) == 4 &&
-	       (inode == u->change->inode || scope == store_tag_scope(u->volume, u->change->path, 0)) &&
-	       (int64_t)began_ns >= u->change->since_ns;
+	return tag_parse(o->tag, &tag) &&
+	       (tag.inode == u->change->inode ||
+		tag.scope == store_tag_scope(u->volume, u->change->path, 0)) &&
+	       tag.began_ns >= u->change->since_ns;
+}
+
+/* Reports which request has written @o, and that the others of its upload may still arrive. */
+static void report_repeats(struct upload *u, const struct source_object *o)
+{
+	struct tag_fields tag;
+
+	u->uploaded.upload_ns = store_upload_ns(u->volume, u->change->path, u->restored_ns, o->tag);
+	if (u->uploaded.upload_ns && tag_parse(o->tag, &tag) && tag.counts_requests)
+		u->finish.time_ns = tag.began_ns;
 }
 
 /* Looks at what the store has, after an interrupted attempt or a failed condition. */
@@ -137,8 +133,7 @@ static int inspect(struct upload *u, bool refused)
 	u->found_own_object = !absent && has_own_tag(u, &found);
 	if (!absent) {
 		report_object(u, &found);
-		u->uploaded.upload_ns =
-			store_upload_ns(u->volume, u->change->path, u->restored_ns, found.tag);
+		report_repeats(u, &found);
 	}
 	if (absent ? expected : !is_unrecorded_upload(u, &found))
 		u->finish.outcome = refused || !expected ? NS_OUTCOME(CONFLICT) : NS_OUTCOME(UNCHANGED);
@@ -209,6 +204,16 @@ static int put_link(struct upload *u)
 	return 0;
 }
 
+/* If the store does not say which request has written @stored, none of them counts as late. */
+static void find_repeats(struct upload *u, const struct source_object *stored)
+{
+	struct source_object found;
+
+	if (ns_format_has(u->volume->format, NS_LATE_UPLOADS) &&
+	    source_head(&u->writer, u->key, &found, nullptr) == 0 && tag_is_of_call(found.tag, stored->tag))
+		report_repeats(u, &found);
+}
+
 static int send_file(struct upload *u)
 {
 	const NsInode *n = u->content->reply->inode;
@@ -219,26 +224,28 @@ static int send_file(struct upload *u)
 	u->uploaded.version = n->version;
 	NsReply at = *u->content->reply;
 	at.path = u->change->path;
-	upload_tag(u->volume, &at, n->version, tag);
+	int r = upload_tag_of_claim(u->volume, &u->writer, u->change, &at, tag, &u->err);
+	if (r)
+		return r;
 	uint64_t repeats = source_count_repeats();
-	int r = send_content(&(struct send_request){.content = u->content,
-						    .writer = &u->writer,
-						    .key = u->key,
-						    .condition = &u->condition,
-						    .tag = tag,
-						    .change = u->change,
-						    .is_short_lived = u->change->spills && u->change->n_blobs,
-						    .lacks_metadata = &u->lacks_metadata,
-						    .sent_bytes = &u->claim->sent_bytes},
-			     &stored, &u->err);
+	r = send_content(&(struct send_request){.content = u->content,
+						.writer = &u->writer,
+						.key = u->key,
+						.condition = &u->condition,
+						.tag = tag,
+						.change = u->change,
+						.is_short_lived = u->change->spills && u->change->n_blobs,
+						.lacks_metadata = &u->lacks_metadata,
+						.sent_bytes = &u->claim->sent_bytes},
+			 &stored, &u->err);
 	if (r)
 		return r;
 	report_object(u, &stored);
-	if (n->size <=
-	    SOURCE_PART_BYTES) /* a larger one may have completed an earlier upload, with that one's tag */
+	/* A larger one may have completed an earlier upload, with that one's tag. */
+	if (n->size <= SOURCE_PART_BYTES && source_count_repeats() == repeats)
 		u->uploaded.upload_ns = store_upload_ns(u->volume, u->change->path, u->restored_ns, tag);
-	if (source_count_repeats() != repeats)
-		u->finish.time_ns = u->uploaded.upload_ns;
+	else if (n->size <= SOURCE_PART_BYTES)
+		find_repeats(u, &stored);
 	if (!u->content->sent_old_rights)
 		report_attributes(u, n);
 	return 0;

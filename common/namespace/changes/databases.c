@@ -28,14 +28,18 @@ static bool has_log(struct txn *t, const char *path, const char *suffix)
 	return exists || change_find(t, log);
 }
 
-bool database_includes(struct txn *t, const char *path)
+bool database_has_log(struct txn *t, const char *path)
 {
-	if (!txn_has(t, NS_CREATED_STREAMS))
-		return false;
 	for (const char *const *suffix = database_log_suffixes; *suffix; suffix++)
-		if (path_ends_with(path, *suffix) || has_log(t, path, *suffix))
+		if (has_log(t, path, *suffix))
 			return true;
 	return false;
+}
+
+bool database_includes(struct txn *t, const char *path)
+{
+	return txn_has(t, NS_CREATED_STREAMS) &&
+	       (path_database_log_suffix(path) || database_has_log(t, path));
 }
 
 static bool is_regular_file(struct txn *t, const char *path)

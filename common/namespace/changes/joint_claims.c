@@ -5,12 +5,14 @@
  * one before has succeeded. To all other code, a withheld claim is that of a slow node, and one that is given up has expired.
  *
  * Hazards:
+ * - The cluster is lost between two of them: an upload names the objects that it outdates, so that readers refuse such a pair.
  * - A transaction begins between the claim of a lone database and its upload: the content then counts as superseded.
  * - Only a delegation knows of the journal yet: an open file is not claimed while its directory is delegated. That is recalled,
  *   and not granted for two seconds.
  * - The order makes them wait for each other: a log follows the order of its database. In a cycle that is ignored too.
  * - A busy log would make a huge database upload again and again: a log hurries its database only if it is hurried itself.
- * - A cut seals an earlier version: it seals no log. The version of a database is given up if the store has a log.
+ * - A cut seals an earlier version: it seals no log, and no database that may have one. A version from before that is given up if
+ *   the store has a log.
  */
 #include <string.h>
 
@@ -95,6 +97,14 @@ bool joint_is_needed(struct txn *t, const NsChange *c, const NsInode *n)
 	return partners_of(t, c).count || (may_be_in_transaction(n) && delegated_directory(t, c->path));
 }
 
+bool joint_prevents_seal(struct txn *t, const NsChange *c, const NsInode *n, enum modification how)
+{
+	if (!txn_has(t, NS_JOINT_CLAIMS))
+		return false;
+	return database_has_log(t, c->path) || (how == MODIFY_EDIT && !is_delegated_request(t) &&
+						may_be_in_transaction(n) && delegated_directory(t, c->path));
+}
+
 /* ---- making the claims ---- */
 
 /* Whoever waits for one of them waits for all, and one that fails is repeated even if its file is open. */
@@ -123,16 +133,50 @@ static uint64_t clone_content(struct txn *t, const NsChange *c)
 	return clone->id;
 }
 
-/* A log is stored before its database, and deleted after it, as on a disk. */
-static unsigned turn_of(const NsChange *c)
+/* A log is stored before its database, and deleted or emptied after it, as on a disk. */
+static unsigned turn_of(struct txn *t, const NsChange *c)
 {
-	return !is_log(c) ? 1 : c->action == NS_ACTION(PUT) ? 0 : 2;
+	const NsInode *n = c->action == NS_ACTION(PUT) ? change_target(t, c) : nullptr;
+
+	return !is_log(c) ? 1 : n && n->size ? 0 : 2;
+}
+
+/* For a log, its database; for that, its logs: those whose objects stay behind when @c is uploaded at this moment. */
+static struct database_changes outdated_by(struct txn *t, const NsChange *c)
+{
+	const struct database_changes all = database_changes_of(t, c->path);
+	struct database_changes found = {};
+
+	for (size_t i = 0; c->action == NS_ACTION(PUT) && i < all.count; i++) {
+		NsChange *other = all.items[i];
+
+		if (is_log(other) != is_log(c) && other->object && other->object->size &&
+		    !change_is_unmodified(other, change_target(t, other)))
+			found.items[found.count++] = other;
+	}
+	return found;
+}
+
+/* The members that were claimed before @c are stored by then. */
+static void note_outdated(struct txn *t, NsChange *c, const struct database_changes *earlier)
+{
+	const struct database_changes outdated = outdated_by(t, c);
+
+	c->joint->outdates = txn_alloc(t, (outdated.count + 1) * sizeof(char *));
+	for (size_t i = 0; i < outdated.count; i++) {
+		bool is_earlier = false;
+
+		for (size_t k = 0; k < earlier->count; k++)
+			is_earlier |= is_same(earlier->items[k], outdated.items[i]);
+		if (!is_earlier)
+			c->joint->outdates[c->joint->n_outdates++] = outdated.items[i]->path;
+	}
 }
 
 static void claim_all(struct txn *t, const struct database_changes *members)
 {
 	int64_t since_ns = INT64_MAX;
-	const NsChange *previous = nullptr;
+	struct database_changes claimed = {};
 
 	for (size_t i = 0; i < members->count; i++)
 		since_ns = MIN(since_ns, members->items[i]->since_ns);
@@ -140,21 +184,22 @@ static void claim_all(struct txn *t, const struct database_changes *members)
 		for (size_t i = 0; i < members->count; i++) {
 			NsChange *c = members->items[i];
 
-			if (turn_of(c) != turn)
+			if (turn_of(t, c) != turn)
 				continue;
 			share_age(c, since_ns);
 			change_begin_claim(t, c);
 			c->joint = txn_new(t, NS_TYPE(joint_claim));
 			c->joint->claimed_ns = c->claimed_ns;
 			c->joint->content = clone_content(t, c);
-			if (previous) {
+			note_outdated(t, c, &claimed);
+			if (claimed.count) {
 				c->joint->is_withheld = true;
-				c->joint->follows = previous->path;
+				c->joint->follows = claimed.items[claimed.count - 1]->path;
 				(void)joint_continue(t, c);
 			} else {
 				change_hand_out(t, c);
 			}
-			previous = c;
+			claimed.items[claimed.count++] = c;
 		}
 }
 
@@ -217,7 +262,7 @@ static enum readiness find_readiness(struct txn *t, NsChange *c, const char *pat
 	return LEFT_OUT;
 }
 
-/* The version of a cut is from when the database was closed, and so needs no log. */
+/* The version of a cut is from when the database had no log. */
 static bool goes_without_logs(const NsChange *c, const struct database_changes *logs)
 {
 	for (size_t i = 0; i < logs->count; i++)
@@ -296,7 +341,7 @@ bool joint_claim(struct txn *t, NsChange *c, change_preparer *prepare)
 	if ((partners.count || (sends_present && may_be_in_transaction(change_target(t, c)))) &&
 	    waits_for_delegation(t, c))
 		return true;
-	if (!partners.count)
+	if (!partners.count && !outdated_by(t, c).count)
 		return false;
 	if (c->forced || !takes_part(c))
 		partners.count = 0;

@@ -389,4 +389,12 @@ void blocking_begin(struct txn *t, char *scope, int64_t from_ns, int64_t until_n
 /* The data of the lost @c has returned. With the last such file, its period ends. */
 void blocking_note_return(struct txn *t, const NsChange *c);
 
+/* ---- databases.c and joint_claims.c ---- */
+
+/* Whether a log lies beside @path, or its deletion is pending. */
+bool database_has_log(struct txn *t, const char *path);
+
+/* Whether the content of @n, which is about to be modified, may be that of a database which needs its log. */
+bool joint_prevents_seal(struct txn *t, const NsChange *c, const NsInode *n, enum modification how);
+
 #endif

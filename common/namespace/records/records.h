@@ -315,8 +315,9 @@ bool unanswered_take(struct txn *t, const char *path, int64_t upload_ns);
 /* The upload that began at @upload_ns is in the store. With 0, it may be any. */
 void unanswered_note_answer(struct txn *t, const char *path, int64_t upload_ns);
 
-/* An upload has succeeded, but one of its requests got no answer. That counts as unanswered once its object is gone. */
-void unanswered_note_repeat(struct txn *t, const char *path, int64_t upload_ns);
+/* The store has the request @upload_ns of the upload that began at @began_ns. Its other requests count as unanswered once that
+ * object is gone. */
+void unanswered_note_repeats(struct txn *t, const char *path, int64_t began_ns, int64_t upload_ns);
 
 /* The object at @path was deleted, or replaced by the upload of @upload_ns. */
 void unanswered_note_replacement(struct txn *t, const char *path, int64_t upload_ns);

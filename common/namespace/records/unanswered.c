@@ -8,6 +8,7 @@
 
 #define REMEMBERED_NS (3600 * NS_SECOND)
 #define TIMES_MAX     ((size_t)64) /* in one record; the oldest periods give way */
+#define REPEATS_MAX   25           /* that a tag counts, each as a nanosecond */
 
 static struct key key_of(const struct txn *t, const char *path)
 {
@@ -17,6 +18,15 @@ static struct key key_of(const struct txn *t, const char *path)
 static NsUnanswered *find(struct txn *t, const char *path)
 {
 	return t->totals->unanswered ? txn_get(t, key_of(t, path), NS_TYPE(unanswered)) : nullptr;
+}
+
+/* The caller stores it. */
+static NsUnanswered *find_or_add(struct txn *t, const char *path)
+{
+	NsUnanswered *u = find(t, path);
+
+	t->totals->unanswered += !u;
+	return u ? u : txn_new(t, NS_TYPE(unanswered));
 }
 
 /* Replaces the @count times of @u from the index @at on by the @added ones. */
@@ -41,12 +51,8 @@ void unanswered_note(struct txn *t, const char *path, int64_t since_ns)
 {
 	if (!txn_has(t, NS_LATE_UPLOADS))
 		return;
-	NsUnanswered *u = find(t, path);
+	NsUnanswered *u = find_or_add(t, path);
 
-	if (!u) {
-		u = txn_new(t, NS_TYPE(unanswered));
-		t->totals->unanswered++;
-	}
 	/* Periods do not overlap, so a time that was taken out of one stays out. */
 	if (u->n_periods && since_ns <= u->periods[u->n_periods - 1])
 		splice(t, path, u, u->n_periods - 1, 1, &t->now, 1);
@@ -80,26 +86,35 @@ static void forget(struct txn *t, struct key k)
 	t->totals->unanswered--;
 }
 
-/* While the store has the object of such an upload, nothing may take that for a late one. So its time waits in another record. */
-static const char *path_of_repeat(struct txn *t, const char *path)
+/* One of those requests may replace the object with the same bytes, and nothing may then take that for a late one. So their times
+ * wait in another record while the store has it. */
+static const char *path_of_repeats(struct txn *t, const char *path)
 {
 	return txn_printf(t, "%s//", path);
 }
 
-void unanswered_note_repeat(struct txn *t, const char *path, int64_t upload_ns)
+void unanswered_note_repeats(struct txn *t, const char *path, int64_t began_ns, int64_t upload_ns)
 {
-	unanswered_note(t, path_of_repeat(t, path), upload_ns);
+	if (!txn_has(t, NS_LATE_UPLOADS) || began_ns <= 0 || upload_ns < began_ns || began_ns > t->now ||
+	    upload_ns - began_ns > REPEATS_MAX)
+		return;
+	path = path_of_repeats(t, path);
+	NsUnanswered *u = find_or_add(t, path);
+
+	splice(t, path, u, 0, u->n_periods,
+	       (int64_t[]){began_ns, upload_ns - 1, upload_ns + 1, began_ns + REPEATS_MAX}, 4);
 }
 
 void unanswered_note_replacement(struct txn *t, const char *path, int64_t upload_ns)
 {
-	const NsUnanswered *repeat = t->totals->unanswered ? find(t, path_of_repeat(t, path)) : nullptr;
+	const NsUnanswered *repeats = t->totals->unanswered ? find(t, path_of_repeats(t, path)) : nullptr;
 
-	if (!repeat || !repeat->n_periods || repeat->periods[0] == upload_ns)
+	if (!repeats || !repeats->n_periods ||
+	    (upload_ns >= repeats->periods[0] && upload_ns <= repeats->periods[repeats->n_periods - 1]))
 		return;
-	forget(t, key_of(t, path_of_repeat(t, path)));
+	forget(t, key_of(t, path_of_repeats(t, path)));
 	unanswered_note(t, path, t->now);
-	splice(t, path, find(t, path), 0, 0, (int64_t[]){repeat->periods[0], repeat->periods[0]}, 2);
+	splice(t, path, find(t, path), 0, 0, repeats->periods, repeats->n_periods);
 }
 
 void unanswered_note_answer(struct txn *t, const char *path, int64_t upload_ns)

@@ -12,8 +12,8 @@
  *   The next attempt first checks whether the object has that tag.
  * - An upload arrives after its timeout, when its file is deleted: for an hour, the masters remember when the unanswered attempts
  *   of a path began. An importer reads the tag of a new object there. If it is of such an attempt, the object is hidden and
- *   deleted, once: a version that is restored keeps its tag. An upload that was answered counts too if one of its requests was
- *   not, but only after its object is gone.
+ *   deleted, once: a version that is restored keeps its tag. Each repeated request of an upload has its own tag, and those
+ *   that have not written the object count too, once that is gone.
  * - That upload replaced the object that extents refer to: it has the same bytes at those offsets, and becomes the file's object.
  * - A file is deleted while the store works on its upload: RENEW says that the claim is obsolete but still held. The node stops
  *   sending, and awaits the answer until the source's timeout.

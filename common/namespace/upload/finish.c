@@ -248,8 +248,8 @@ static void note_answers(struct txn *t, const NsChange *c)
 
 	if (knows_store)
 		unanswered_note_replacement(t, c->path, a->upload_ns);
-	if (outcome == NS_OUTCOME(DONE) && t->q->time_ns && !c->parks)
-		unanswered_note_repeat(t, c->path, t->q->time_ns);
+	if (knows_store && !c->parks)
+		unanswered_note_repeats(t, c->path, t->q->time_ns, a->upload_ns);
 	if (knows_store && a->object)
 		unanswered_note_answer(t, c->path, a->upload_ns);
 	else if (c->action == NS_ACTION(CHECK) && !c->parks && !*c->marks &&

@@ -16,6 +16,7 @@
 #include "common/source/web/http_url.h"
 #include "common/source/write/description.h"
 #include "common/source/write/version_driver.h"
+#include "common/source/write/repeats.h"
 #include "common/source/write/web_call.h"
 
 enum { COPY_POLL_MS = 100, COPY_POLLS_MAX = 36000 };
@@ -307,7 +308,7 @@ static int restore_access(struct write_job *job, int status)
 		return status;
 	job->result.validator = (struct validator){0};
 	int rc = head(&now);
-	if (rc == -ENOENT || (rc == 0 && strcmp(now.result.tag, tag) != 0))
+	if (rc == -ENOENT || (rc == 0 && !tag_is_of_call(now.result.tag, tag)))
 		return status;
 	if (rc == 0)
 		rc = set_access(job, &now.result.validator, a->field[SOURCE_GRANTS], a->field[SOURCE_GROUP]);
@@ -362,7 +363,7 @@ static void remove_failed_copy(const struct write_job *job, const struct web_cal
 	const struct source_writer writer = write_cleanup_writer(job->writer);
 	const char *tag = job->attributes.tag;
 
-	if (tag && strcmp(tag, call_header(head, "x-ms-meta-" WRITE_TAG_NAME)) == 0)
+	if (tag && tag_is_of_call(call_header(head, "x-ms-meta-" WRITE_TAG_NAME), tag))
 		(void)!source_delete(&writer, job->key,
 				     &(struct source_condition){SOURCE_IF_MATCH, head->head.validator}, NULL);
 }

@@ -43,6 +43,7 @@ struct slot {
 	struct waiter *waiter; /* NULL: unused */
 	struct web_call *call;
 	uint8_t *ring;
+	char *counter; /* the letter of the tag within the call, if it counts requests; loop thread */
 	uint64_t size; /* of the request body */
 	bool unanswered,
 		uncertain; /* of this try, and of any earlier one: it may have changed the store; loop thread */
@@ -124,6 +125,8 @@ static int rewind_body(struct slot *s)
 	LOCK_GUARD(&s->waiter->lock);
 	if (s->is_canceled)
 		return -ECANCELED;
+	if (s->counter && *s->counter >= 'a' && *s->counter < 'z' && s->unanswered && s->sent == s->size)
+		++*s->counter;
 	if (s->sent == 0)
 		return 0;
 	s->sent = s->filled = 0;
@@ -416,6 +419,21 @@ static bool is_patient(const struct write_job *job)
 	return job->writer->caller && job->writer->caller->until_ns;
 }
 
+static char *find_counter(const struct write_job *job, const struct web_call *call)
+{
+	const char *tag = job->attributes.tag, *counter = tag ? tag_counter(tag) : nullptr;
+	const struct call_text *places[] = {&call->headers, &call->text};
+
+	for (size_t i = 0; counter && i < LENGTH(places); i++) {
+		size_t len = (size_t)(counter - tag);
+		char *at = places[i]->data ? memmem(places[i]->data, places[i]->len, tag, len) : nullptr;
+
+		if (at)
+			return at + len;
+	}
+	return nullptr;
+}
+
 /* With @source, the call goes there instead of the writer's source, and may move. @is_uncertain: an earlier one had no answer. */
 static int slot_start(const struct write_job *job, struct slot *s, struct waiter *waiter,
 		      struct web_call *call, struct source *source, bool is_uncertain)
@@ -429,6 +447,7 @@ static int slot_start(const struct write_job *job, struct slot *s, struct waiter
 
 	*s = (struct slot){.waiter = waiter,
 			   .call = call,
+			   .counter = find_counter(job, call),
 			   .size = call->text.len + call->length + call->trailer.len,
 			   .uncertain = is_uncertain};
 	s->ring = mem_alloc(MIN(s->size + 1, (uint64_t)RING_BYTES));

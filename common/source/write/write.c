@@ -11,6 +11,7 @@
 #include "common/source/web/web.h"
 #include "common/source/write/description.h"
 #include "common/source/write/driver.h"
+#include "common/source/write/repeats.h"
 
 enum { METADATA_BYTES_MAX = 2048, CONTENT_TYPE_MAX = 1024, FIELD_BYTES_MAX = 12 << 10 };
 #define HAS_DATA   "the object has data, so it is no directory marker"
@@ -198,7 +199,7 @@ int write_finish(struct write_job *job, int rc, uint64_t size, struct source_obj
 		return rc ? found : write_after_change(job, found);
 	}
 	if (found == 0 && (rc == 0 || *tag) && !now.result.incomplete && now.result.size == size &&
-	    strcmp(now.result.tag, tag) == 0) {
+	    tag_is_of_call(now.result.tag, tag)) {
 		*ret = now.result;
 		return 0;
 	}

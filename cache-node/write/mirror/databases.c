@@ -1,0 +1,122 @@
+/*
+ * Refuses a log from the store that does not match its database there (docs/design/upload-order.md#databases).
+ *
+ * Whichever of the two is uploaded first names the other's outdated object in its tag. SQLite and DuckDB open a log that has data
+ * before they use the database, so no other file needs a check.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "cache-node/write/mirror/private.h"
+#include "common/base/mem.h"
+#include "common/namespace/paths.h"
+
+/* The database or the log, and what the store has at its key now. */
+struct member {
+	const NsInode *file;
+	struct source_object found;
+	struct tag_fields tag;
+	bool is_current; /* that is the object of the file */
+};
+
+static int look_at(struct volume *v, struct member *m)
+{
+	const struct validator known = ns_validator(m->file->object);
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct outage outage;
+	struct err err = {};
+
+	int r = store_key_of(m->file->object->path, key, &err);
+
+	if (!r && (r = store_writer(v, &writer, &err)) == 0) {
+		outage_begin(&outage, v);
+		store_writer_serve(&writer, outage.caller);
+		do
+			r = source_head(&writer, key, &m->found, &err);
+		while (outage_retries(&outage, &r));
+	}
+	m->is_current = !r && validator_equal(&m->found.validator, &known);
+	if (m->is_current)
+		(void)tag_parse(m->found.tag, &m->tag);
+	if (!r || r == -ENOENT || r == -EINTR)
+		return r == -EINTR ? r : 0;
+	return volume_fail(v, "cannot check whether a log matches its database", err_words(&err, r));
+}
+
+/* Nothing is known about an object that has been replaced since it was listed, so it may be the outdated one. */
+static bool outdates(const struct member *m, const struct member *other)
+{
+	for (size_t i = 0; i < m->tag.outdated_count; i++)
+		if (!other->is_current || m->tag.outdated[i] == tag_object_id(&other->found))
+			return true;
+	return false;
+}
+
+static int refuse(struct volume *v, const struct member *log, const struct member *database)
+{
+	struct err why = {};
+
+	if (!log->is_current || !database->is_current) {
+		int r = mirror_import_path(v, (log->is_current ? database : log)->file->object->path);
+
+		if (r || !log->is_current)
+			return r ? r : -ESTALE;
+		(void)err_set(&why, -EIO, "%s has changed in the store; open it again",
+			      database->file->object->path);
+	} else {
+		(void)err_set(&why, -EIO,
+			      "only one of %s and its database has been uploaded; let their writer finish, "
+			      "or restore both",
+			      log->file->object->path);
+	}
+	return volume_fail(v, "a log does not match its database", why.text);
+}
+
+static int compare(struct volume *v, const NsInode *log_file, const NsInode *database_file)
+{
+	struct member log = {.file = log_file}, database = {.file = database_file};
+	const uint64_t pair[] = {log_file->id, (uint64_t)log_file->object->seen_ns, database_file->id,
+				 (uint64_t)database_file->object->seen_ns};
+	const struct hash256 hash = hash256_of(pair, sizeof pair);
+	uint64_t key;
+
+	memcpy(&key, hash.bytes, sizeof key);
+	_Atomic uint64_t *matched = &v->mirror->matched_logs[key % LENGTH(v->mirror->matched_logs)];
+
+	if (*matched == key)
+		return 0;
+	int r = look_at(v, &log);
+
+	if (r || (r = look_at(v, &database)) != 0)
+		return r;
+	if (outdates(&log, &database) || outdates(&database, &log))
+		return refuse(v, &log, &database);
+	*matched = key;
+	return 0;
+}
+
+static bool is_stored_data(const NsInode *n)
+{
+	return S_ISREG(n->mode) && n->whole && n->object && n->size;
+}
+
+int mirror_check_log(struct volume *v, const NsInode *n)
+{
+	const char *suffix = n->parent && is_stored_data(n) ? path_database_log_suffix(n->name) : nullptr;
+	CLEANUP(ns_reply_free) NsReply *found = nullptr;
+	char name[NS_NAME_MAX + 1];
+
+	if (!suffix || strcmp(suffix, n->name) == 0)
+		return 0;
+	(void)snprintf(name, sizeof name, "%.*s", (int)(strlen(n->name) - strlen(suffix)), n->name);
+	int r = mirror_lookup(v, nullptr, n->parent, name, &found);
+
+	if (r)
+		return r == -ENOENT || r == -EINVAL ? 0 : r;
+	/* What this cluster has uploaded itself is what its files had. */
+	return is_stored_data(found->inode) && (n->imported_bytes || found->inode->imported_bytes)
+		       ? compare(v, n, found->inode)
+		       : 0;
+}
