@@ -82,6 +82,13 @@ def test_what_cannot_be_shown_is_refused_and_damage_is_not_served(registry, inst
     for name in "large", "packed":
         wait_for(f"the digest of {name} to be checked", lambda name=name: fails(name))
 
+    def reported():
+        assert all(map(fails, damaged))
+        failing = json.loads(instance.cli("status", "-o", "json", check=0).stdout)["datasets"][0]["failing"]
+        return {error["key"].partition("/")[0] for error in failing if "checksum" in error["message"]}
+
+    wait_for("status to name each damaged layer", lambda: reported() == {layer["digest"] for layer in damaged.values()})
+
     def refusal(*layers, **more):
         registry.push("v1", *layers, **more)
         return instance.cli("sync", "model", check=1).stderr

@@ -529,13 +529,13 @@ static void tell_plan(struct cache_object *o, const struct cache_read *r, bool w
 	plan_inherit_window(o->plan, &o->cache->datasets[o->dataset].inherited_window);
 }
 
-static bool refuses_read(const struct cache_object *o, struct cache_read *r)
+static bool refuses_read(struct cache_object *o, struct cache_read *r)
 {
 	struct err err;
 
 	if (!object_fails_checksum(o))
 		return false;
-	r->done(r, object_checksum_error(o, &err), NULL, 0, &err);
+	r->done(r, object_report_checksum(o, &err), NULL, 0, &err);
 	return true;
 }
 

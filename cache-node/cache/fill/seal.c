@@ -46,9 +46,14 @@ bool cache_object_awaits_checksum(struct cache_object *o)
 	return o->has_checksum && cache_object_state(o) != CACHE_COMPLETE;
 }
 
-int object_checksum_error(const struct cache_object *o, struct err *err)
+int object_report_checksum(struct cache_object *o, struct err *err)
 {
-	return err_set(err, -EIO, "%s: the file does not have the checksum that its source gives", o->key);
+	int r = err_set(err, -EIO, "%s: the file does not have the checksum that its source gives", o->key);
+
+	LOCK_GUARD(&o->lock);
+	if (o->source)
+		source_report_read(o->source, o->key, r, err);
+	return r;
 }
 
 /* It was sealed, or could not be: tells the loads. */
@@ -58,7 +63,7 @@ static void seal_ended(struct cache_object *o, int r)
 	if (!r && object_fails_checksum(o)) /* a load has found it repaired */
 		atomic_store(rejection_of(o), 0);
 	if (r && object_fails_checksum(o))
-		(void)object_checksum_error(o, &err);
+		(void)object_report_checksum(o, &err);
 	else if (r)
 		(void)err_set(&err, r, "%s: cannot be sealed: %s", o->key, err_text(r));
 	else /* first: whose load has ended finds it counted */

@@ -33,8 +33,8 @@ void object_seal(struct cache_object *o, struct body *b);
 /* Whether its last complete copy had the wrong checksum. Reads then fail, until a load succeeds. */
 bool object_fails_checksum(const struct cache_object *o);
 
-/* Returns -EIO, with the message for that. */
-int object_checksum_error(const struct cache_object *o, struct err *err);
+/* Returns -EIO with the message for that, and has the dataset's status show it: the source has seen only reads that succeeded. */
+int object_report_checksum(struct cache_object *o, struct err *err);
 
 /* Ends the loads of an object that is sealed. */
 void object_sealed(struct cache_object *o);
