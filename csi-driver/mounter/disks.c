@@ -133,12 +133,17 @@ struct tier *disks_add_tier(struct mounter *m, const char *path)
 {
 	struct survey s = {};
 
-	if (!m->local_disks || m->opened_disk_count == MOUNTER_DISKS_MAX)
+	if (!m->local_disks)
 		return nullptr;
 	scan(&s, m->local_disks);
 	for (size_t i = 0; i < s.count; i++) {
 		if (strcmp(s.disks[i].path, path) != 0)
 			continue;
+		for (struct tier *t = m->tiers; t < m->tiers + m->tier_count; t++)
+			if (t->is_local_disk && strcmp(t->path, path) == 0)
+				return t;
+		if (m->opened_disk_count == MOUNTER_DISKS_MAX)
+			return nullptr;
 		m->opened_disks[m->opened_disk_count] = s.disks[i];
 		m->tiers[m->tier_count] = (struct tier){.path = m->opened_disks[m->opened_disk_count++].path,
 							.is_local_disk = true};

@@ -88,16 +88,25 @@ static const char *make_folder(const struct daemon_option *o, char *path)
 	return strerrordesc_np(errno);
 }
 
-static int wipe_all(const char *uid, char **folders, bool force)
+/* 0 after an error message. */
+static uid_t parse_wipe_uid(const char *text)
 {
 	char *end;
-	unsigned long client = strtoul(uid, &end, 10);
+	unsigned long uid = strtoul(text, &end, 10);
+
+	if (!*end && uid && uid < UINT32_MAX)
+		return (uid_t)uid;
+	(void)fprintf(stderr, "larder-mounter: --wipe needs a non-root uid, not \"%s\"\n", text);
+	return 0;
+}
+
+static int wipe_all(const char *uid, char **folders, bool force)
+{
+	uid_t client = parse_wipe_uid(uid);
 	bool failed = false;
 
-	if (*end || !client || client >= UINT32_MAX) {
-		(void)fprintf(stderr, "larder-mounter: --wipe needs a non-root uid, not \"%s\"\n", uid);
+	if (!client)
 		return 2;
-	}
 	for (; *folders; folders++) {
 		bool is_good = path_is_clean(*folders, MOUNTER_PATH_MAX) && (*folders)[1];
 		if (!is_good)
@@ -105,24 +114,30 @@ static int wipe_all(const char *uid, char **folders, bool force)
 				stderr,
 				"larder-mounter: --wipe takes clean, absolute paths below /, not \"%s\"\n",
 				*folders);
-		failed = !is_good || wipe(*folders, (uid_t)client, force) != 0 || failed;
+		failed = !is_good || wipe(*folders, client, force) != 0 || failed;
 	}
 	return failed;
 }
 
+/* Nobody named these directories, so one that a node could not have used is left alone, with the mounts in it. */
 static int wipe_disks(const char *uid, const char *pattern)
 {
 	struct mounter_disk disks[MOUNTER_DISKS_MAX];
-	int status = 0;
+	uid_t client = parse_wipe_uid(uid);
+	bool failed = false;
 
+	if (!client)
+		return 2;
 	for (size_t i = 0, count = disks_matching(pattern, disks); i < count; i++) {
 		char folder[sizeof disks->path + sizeof "/larder"];
+		struct stat st;
 
 		(void)snprintf(folder, sizeof folder, "%.255s/larder", disks[i].path);
-		int one = wipe_all(uid, (char *[]){folder, NULL}, false);
-		status = MAX(status, one);
+		if (lstat(folder, &st) == 0 && (!S_ISDIR(st.st_mode) || st.st_uid != client))
+			continue;
+		failed = wipe(folder, client, false) != 0 || failed;
 	}
-	return status;
+	return failed;
 }
 
 static int serve(int argc, char **argv)

@@ -183,7 +183,7 @@ MUST_CHECK bool disk_mount_read(char *line, struct disk_mount *ret);
 /* Fills @ret with the local disks whose mount points match @pattern, by name, and returns how many. */
 size_t disks_matching(const char *pattern, struct mounter_disk ret[MOUNTER_DISKS_MAX]);
 
-/* The tier for the local disk at @path, which it adds; NULL if that is none that is offered. */
+/* The tier for the local disk at @path, which it adds if need be; NULL unless one is mounted there now. */
 struct tier *disks_add_tier(struct mounter *m, const char *path);
 
 /* The operation DISKS. */

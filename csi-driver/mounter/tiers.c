@@ -84,7 +84,8 @@ int open_tier(struct mounter *m, struct exchange *x)
 	bool dram = q->flags & MOUNTER_TIER_DRAM;
 	struct tier *t = m->tiers, *end = m->tiers + m->tier_count;
 
-	while (t < end && (t->dram != dram || (!dram && strcmp(t->path, q->path) != 0)))
+	/* A local disk may have been unmounted, and its mount point is then a directory of another disk. */
+	while (t < end && (t->is_local_disk || t->dram != dram || (!dram && strcmp(t->path, q->path) != 0)))
 		t++;
 	if (t == end && (dram || !(t = disks_add_tier(m, q->path))))
 		return refuse(x, -EPERM, "larder-mounter was started without this cache directory");

@@ -284,6 +284,7 @@ def test_one_value_turns_volume_snapshots_on(helm):
     ("node.memory=256Mi,peerCache.rdma=true", "must be at least 320Mi"),
     ("csi.storageClasses.homes.dataset=h,csi.storageClasses.homes.enforceSize=true", "enforceSize needs"),
     ("node.localDisks=/nvme*", "must start with a directory that has no wildcard"),
+    ("node.localDisks=/mnt/nvme*,node.localDiskSize=0Gi", "node.localDiskSize cannot be 0"),
     ("node.localDisks=/var/lib/disk*", "would mount the host's /var/lib over /var/lib/kubelet"),
     ("node.localDisks=/mnt/*,node.fileRoots={/mnt}", "cannot also be a disk or a file root"),
     ("node.hostNetwork=true,networkPolicy.enabled=true", "admit the nodes' addresses"),

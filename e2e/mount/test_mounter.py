@@ -72,7 +72,7 @@ class Mounter:
             [build_dir() / "libexec/larder/larder-mounter",
              "--client", f"{self.folder}/alice/s:{NODE_UID}", "--client", f"{self.folder}/mallory/s:{NODE_UID}",
              "--mount-root", f"{self.folder}/mnt", "--tier", f"{self.folder}/tier", "--file-root", f"{self.folder}/mnt",
-             "--place", f"{self.folder}/pods/*/volume"],
+             "--place", f"{self.folder}/pods/*/volume", "--local-disks", f"{self.folder}/nvme*"],
             stderr=self.log)
         wait_for("the mounter", lambda: "mounter ready" in self.log_path.read_text())
         self.alice, self.mallory = Client(self.folder / "alice/s"), Client(self.folder / "mallory/s")
@@ -163,6 +163,53 @@ def test_a_wipe_keeps_staged_writes_unless_forced(folder, directory):
     for option, kept in ("--wipe", True), ("--force-wipe", False):
         done = subprocess.run([build_dir() / "libexec/larder/larder-mounter", option, str(NODE_UID), folder / "tier"], check=False)
         assert done.returncode == blob.exists() == kept
+
+
+@contextlib.contextmanager
+def local_disk(folder):
+    disk = folder / "nvme0"
+    disk.mkdir(exist_ok=True)
+    subprocess.run("truncate -s 8M image && mkfs.ext4 -qF image && mount -o loop image nvme0", shell=True, cwd=folder, check=True)
+    try:
+        yield disk
+    finally:
+        subprocess.run(["umount", "-l", disk], check=True)
+
+
+@pytest.mark.parametrize("kind", ["ours", "staged", "file", "link", "directory", "empty"])
+def test_a_wipe_of_local_disks_touches_only_the_directory_of_a_node(folder, kind):
+    with local_disk(folder) as disk:
+        for name in "mine/staging", "mine/objects":
+            (disk / name).mkdir(parents=True)
+        (disk / ("mine/objects/a" if kind == "ours" else "mine/staging/a")).write_text("data")
+        (disk / "notes").write_text("data")
+        if kind in ("ours", "staged", "link"):
+            for path in disk.rglob("*"):
+                os.chown(path, NODE_UID, NODE_UID)
+        match kind:
+            case "file":
+                (disk / "larder").write_text("data")
+            case "link":
+                (disk / "larder").symlink_to("mine")
+            case "empty":
+                (disk / "larder").mkdir()
+            case _:
+                (disk / "mine").rename(disk / "larder")
+        before = set(disk.rglob("*"))
+        done = subprocess.run([build_dir() / "libexec/larder/larder-mounter", "--wipe-disks", str(NODE_UID), f"{folder}/nvme*"], check=False)
+        assert done.returncode == (kind == "staged")
+        assert set(disk.rglob("*")) == ({disk / "notes", disk / "lost+found"} if kind == "ours" else before)
+
+
+def test_the_mount_point_of_an_unmounted_local_disk_is_no_tier(mounter):
+    for _ in range(2):
+        with local_disk(mounter.folder) as disk:
+            status, _, text, fds = mounter.alice.call(TIER_OPEN, path=disk)
+            assert status == 0, text
+            os.close(fds[0])
+        assert mounter.alice.call(TIER_OPEN, path=disk)[0] == -errno.EPERM
+        assert list(disk.iterdir()) == []
+        (mounter.folder / "image").unlink()
 
 
 def tier_file(mounter, name, content=b"cached bytes", uid=NODE_UID, mode=0o400):

@@ -400,9 +400,7 @@ static int note_unswept(void *ctx, cJSON *pod)
 	if (!json_is(json_first(json_at(pod, "metadata.ownerReferences")), "name", u->sweepers) ||
 	    condition_holds(json_at(pod, "status"), "Ready"))
 		return 0;
-	const cJSON *wipe = json_first(json_at(pod, "status.initContainerStatuses"));
-	if (json_at(wipe, "state.running") || json_is(wipe, "state.terminated.reason", "Completed"))
-		u->one_is_at_it = true;
+	u->one_is_at_it |= resource_init_advances(pod);
 	if (len + strlen(node) + sizeof ", " <= sizeof u->nodes)
 		(void)snprintf(u->nodes + len, sizeof u->nodes - len, "%s%s", len ? ", " : "", node);
 	return 0;

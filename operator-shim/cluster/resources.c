@@ -100,6 +100,19 @@ const char *resource_daemon_node(const cJSON *pod)
 	return json_string(json_first(json_at(field, "values")));
 }
 
+bool resource_init_advances(const cJSON *pod)
+{
+	bool has_begun = false;
+
+	json_for_each (c, json_at(pod, "status.initContainerStatuses")) {
+		if (json_at(c, "state.running") || json_is(c, "state.terminated.reason", "Completed"))
+			has_begun = true;
+		else if (!json_is(c, "state.waiting.reason", "PodInitializing"))
+			return false;
+	}
+	return has_begun;
+}
+
 bool resource_list_has(const cJSON *list, const char *path, const char *value)
 {
 	json_for_each (item, list)

@@ -95,6 +95,9 @@ const char *resource_annotation(const cJSON *object, const char *name);
 /* The node that a DaemonSet's pod is meant for, even if it is not scheduled yet; or "". Borrowed from @pod. */
 const char *resource_daemon_node(const cJSON *pod);
 
+/* Whether the init containers of @pod have begun, and none is stopped by a failure. */
+bool resource_init_advances(const cJSON *pod);
+
 /* Whether an item of @list has @value at @path. */
 bool resource_list_has(const cJSON *list, const char *path, const char *value);
 

@@ -37,7 +37,9 @@
 {{- $pools := include "larder.pools" . | fromJsonArray }}{{ $nodes := dict }}{{ $isWritable := false }}
 {{- range $pool := $pools }}
 {{- $mounter := lookup "apps/v1" "DaemonSet" $.Release.Namespace (list "larder-mounter" .name | compact | join "-") }}{{ $paths := list }}
-{{- range dig "spec" "template" "spec" "volumes" list $mounter }}{{ $paths = append $paths (dig "hostPath" "path" "" .) }}{{ end }}
+{{- range dig "spec" "template" "spec" "volumes" list $mounter }}
+{{- if ne .name "local-disks" }}{{ $paths = append $paths (dig "hostPath" "path" "" .) }}{{ end }}
+{{- end }}
 {{- $_ := set $pool "installedPaths" $paths }}
 {{- end }}
 {{- range (lookup "v1" "Node" "" "").items }}{{ $_ := set $nodes .metadata.name . }}{{ end }}

@@ -11,6 +11,9 @@
 {{- if lt (include "larder.mebibytes" $pool.memory | int64) $least }}
 {{- fail (printf "%s.memory is %s but must be at least %dMi (%s.buffers plus %dMi)" $key $pool.memory $least $key $base) }}
 {{- end }}
+{{- if regexMatch `^[0.]+[MGT]` ($pool.localDiskSize | default "") }}
+{{- fail (printf "%s.localDiskSize cannot be 0; to use no local disks, remove %s.localDisks" $key $key) }}
+{{- end }}
 {{- $paths := $pool.retiredDisks | default list }}
 {{- range $pool.disks }}{{ $paths = append $paths .path }}{{ end }}
 {{- range $i, $path := $paths }}
