@@ -89,4 +89,4 @@ def register(row: Callable[..., Callable[[Callable[[Context], Figure]], object]]
     row("sync-hot", "hot random 4 KiB reads during a sync of 100,000 keys, store 20 ms away", "without a sync", 0.9, 1)(reads_during_sync)
     row("scratch-default", "256 MiB and 300 files of 4 KiB into Scratch on three nodes, `replicas` unset", "`replicas: 2`", 0.95, 1)(
         scratch_default)
-    row("scratch-single", "the same with `replicas: 1`", "release 0.5.0", 0.95, 1)(scratch_single)
+    row("scratch-single", "the same with `replicas: 1`", "release 0.6.0", 0.95, 1)(scratch_single)

@@ -77,9 +77,8 @@ def gateway_puts(ctx: Context) -> Figure:
 
 
 def register(row: Any) -> None:
-    for key, title, floor, target in (
-            ("create", "creating empty files", 1.3, 2), ("rename", "renaming them", 1.3, 2), ("unlink", "deleting them", 1.3, 2),
-            ("sqlite-wal", "SQLite commits, WAL", 4, 6), ("turns-file", "two nodes append to one file in turn", 0.9, 1.5),
-            ("turns-directory", "two nodes create in one directory in turn", 0.9, 1.5)):
-        row(f"copies-{key}", f"{title}, two copies", "release 0.5.0", floor, target)(functools.partial(of_release, key))
+    for key, title in (("create", "creating empty files"), ("rename", "renaming them"), ("unlink", "deleting them"),
+                       ("sqlite-wal", "SQLite commits, WAL"), ("turns-file", "two nodes append to one file in turn"),
+                       ("turns-directory", "two nodes create in one directory in turn")):
+        row(f"copies-{key}", f"{title}, two copies", "release 0.6.0", 0.9, 1)(functools.partial(of_release, key))
     row("s3-put", "PUTs of 4 KiB from one client, WriteBack", "MinIO 20 ms away", 3, 15)(gateway_puts)

@@ -176,8 +176,8 @@ def cost_of_files(ctx: Context, count: int) -> tuple[float, float]:
 def register(row: Callable[..., Callable[[Callable[[Context], Figure]], object]]) -> None:
     row("restore-small", "a restore of 2,000 files of 4 KiB into WriteBack, until stored, on MinIO", "s5cmd copying them inside the store",
         0.5, 1)(restore_small)
-    row("cp-release", "`larder cp` of 2,000 stored files of 4 KiB", "release 0.5.0", 0.9, 1.5)(cp_small)
-    row("snapshot-release", "a snapshot of 2,000 stored files of 4 KiB", "release 0.5.0", 0.9, 1.5)(snapshot_small)
+    row("cp-release", "`larder cp` of 2,000 stored files of 4 KiB", "release 0.6.0", 0.9, 1.5)(cp_small)
+    row("snapshot-release", "a snapshot of 2,000 stored files of 4 KiB", "release 0.6.0", 0.9, 1.5)(snapshot_small)
     row("listing-at", "the first listing at a time, of 100,000 keys with three versions each, on MinIO", "rclone's `--s3-version-at`",
         1, 4)(listing_at)
     row("restore-files", "time or memory for each file of a restore of 200,000", "one of 20,000", 1.5, 1, False)(

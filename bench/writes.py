@@ -17,7 +17,7 @@ from context import Context
 
 MIB = 1 << 20
 BLOCK = os.urandom(MIB)
-RELEASE = "34d505b1"
+RELEASE = "30e76112"
 WRITE_BACK = "  write: {mode: WriteBack, replicas: 1}\n"
 
 
