@@ -2,13 +2,10 @@
 
 import contextlib
 import functools
-import json
 import os
 import pathlib
-import subprocess
 import tempfile
 import time
-from collections.abc import Iterator
 
 import far
 import jobs
@@ -16,31 +13,12 @@ import machine
 import programs
 import versus
 import writes
-from cloud_servers import daemon
 from context import GIB, Context
-from engine_programs import conda
-from ports import free_port
+from oci_programs import docker_registry, oras
 from rounds import Figure
 from turns import Register, take_turns
 
 DELAY_MS = 25
-ORAS = "1.2.3"
-
-
-@contextlib.contextmanager
-def docker_registry(folder: pathlib.Path, **settings: object) -> Iterator[str]:
-    """Yields its HOST:PORT."""
-    port = free_port()
-    (folder / "registry.json").write_text(json.dumps({"version": "0.1", "http": {"addr": f"127.0.0.1:{port}"},
-                                                      "storage": {"filesystem": {"rootdirectory": f"{folder}/registry"}}, **settings}))
-    with daemon(folder, port, programs.docker_registry(), "serve", folder / "registry.json",
-                AWS_CA_BUNDLE=""):  # with one, its S3 driver panics
-        yield f"127.0.0.1:{port}"
-
-
-def oras(directory: pathlib.Path, *words: str) -> str:
-    return subprocess.check_output([conda("oras", ORAS) / "bin/oras", *words, "--plain-http"], cwd=directory, text=True,
-                                   env={"HOME": str(directory)})
 
 
 @functools.cache

@@ -11,7 +11,8 @@ from fake_hub import MODEL, client_environment
 from harness import ROOT, own_folder
 from installed import HERE, LONG, claim, larder, pod, wait_for
 from lifecycle import CHART, WAIT, helm, own_cluster
-from registries import docker_registry, oras
+from oci_programs import docker_registry
+from registries import oras
 from relay import Relay
 from volumes import Minio, start
 

@@ -13,7 +13,8 @@ import real_stores
 import registries
 from fake_hub import MODEL, client_environment
 from harness import random_bytes, wait_for
-from registries import FakeRegistry, docker_config, docker_registry, oras, tar_of
+from oci_programs import docker_registry
+from registries import FakeRegistry, docker_config, oras, tar_of
 from snapshots import dataset, secret
 from test_gateway import client
 from writable import files_of

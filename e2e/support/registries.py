@@ -1,7 +1,6 @@
 """OCI registries: Debian's docker-registry with ORAS as its client, and a stand-in after the distribution specification."""
 
 import base64
-import contextlib
 import hashlib
 import io
 import json
@@ -9,20 +8,15 @@ import pathlib
 import subprocess
 import tarfile
 import time
-from collections.abc import Iterator
 from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import padding
 
-import programs
-from cloud_servers import daemon
-from engine_programs import conda
+import oci_programs
 from fake_store import FakeStore, Request
-from harness import free_port
 
-ORAS = "1.2.3"
 TAR = "application/vnd.oci.image.layer.v1.tar"
 LOGIN = "reader", "pass:word"
 BASIC = base64.b64encode(":".join(LOGIN).encode()).decode()
@@ -110,17 +104,5 @@ def token_service(folder: pathlib.Path) -> FakeStore:
     return FakeStore({}, issue)
 
 
-@contextlib.contextmanager
-def docker_registry(folder: pathlib.Path, **settings: object) -> Iterator[str]:
-    """Yields its HOST:PORT."""
-    port = free_port()
-    (folder / "registry.json").write_text(json.dumps({"version": "0.1", "http": {"addr": f"127.0.0.1:{port}"},
-                                                      "storage": {"filesystem": {"rootdirectory": f"{folder}/registry"}}, **settings}))
-    with daemon(folder, port, programs.docker_registry(), "serve", folder / "registry.json",
-                AWS_CA_BUNDLE=""):  # with one, its S3 driver panics
-        yield f"127.0.0.1:{port}"
-
-
 def oras(directory: pathlib.Path, *words: str) -> str:
-    command = [conda("oras", ORAS) / "bin/oras", *words, "--plain-http", "--username", LOGIN[0], "--password", LOGIN[1]]
-    return subprocess.check_output(command, cwd=directory, text=True, env={"HOME": str(directory)})
+    return oci_programs.oras(directory, *words, "--username", LOGIN[0], "--password", LOGIN[1])
