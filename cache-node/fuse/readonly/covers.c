@@ -14,10 +14,11 @@
 #define PATIENCE_NS (10 * NS_PER_S) /* for the tables of a busy node with many containers */
 
 struct covers {
-	pthread_mutex_t lock; /* guards inos and asked_ns; no other is taken under it */
+	pthread_mutex_t lock; /* guards inos and the times; no other is taken under it */
 	struct id_set inos;
 	atomic_bool has_any;
 	int64_t asked_ns; /* 0: never */
+	int64_t known_ns; /* when the mounter was asked for inos */
 };
 
 int covers_new(struct session *s)
@@ -39,7 +40,7 @@ void covers_free(struct session *s)
 }
 
 /* Each of @paths ends with a NUL. */
-static int store(struct session *s, const char *paths, size_t len)
+static int store(struct session *s, int64_t asked_ns, const char *paths, size_t len)
 {
 	CLEANUP(id_set) struct id_set inos = {0};
 
@@ -51,6 +52,9 @@ static int store(struct session *s, const char *paths, size_t len)
 	}
 	id_set_sort(&inos);
 	LOCK_GUARD(&s->covers->lock);
+	if (asked_ns < s->covers->known_ns)
+		return 0;
+	s->covers->known_ns = asked_ns;
 	cleanup_id_set(&s->covers->inos);
 	s->covers->inos = inos;
 	s->covers->has_any = inos.count != 0;
@@ -58,29 +62,29 @@ static int store(struct session *s, const char *paths, size_t len)
 	return 0;
 }
 
-static bool begin_asking(struct covers *c, int64_t age_ns)
+/* 1: ask now. Otherwise 0 if the names are known as of @age_ns ago, and -EAGAIN if a recent request has not brought them. */
+static int begin_asking(struct covers *c, int64_t now_ns, int64_t age_ns)
 {
 	LOCK_GUARD(&c->lock);
-	int64_t now_ns = clock_mono_ns();
-
-	if (c->asked_ns && now_ns - c->asked_ns < age_ns)
-		return false;
+	if (age_ns && c->asked_ns && now_ns - c->asked_ns < age_ns)
+		return c->known_ns && now_ns - c->known_ns < age_ns ? 0 : -EAGAIN;
 	c->asked_ns = now_ns;
-	return true;
+	return 1;
 }
 
 int covers_refresh(struct session *s, int64_t age_ns, struct err *err)
 {
 	CLEANUP(free_str) char *paths = NULL;
 	size_t len = 0;
+	int64_t now_ns = clock_mono_ns();
 
-	if (!s->mounter || !begin_asking(s->covers, age_ns))
-		return 0;
-	int r = mounter_covered(s->mounter, s->shm.h->session, age_ns ? NS_PER_S : PATIENCE_NS, &paths, &len,
-				err);
-	if (r == -EOPNOTSUPP) /* a mounter of the previous release */
-		return 0;
-	return r ? r : store(s, paths, len);
+	int r = s->mounter ? begin_asking(s->covers, now_ns, age_ns) : 0;
+	if (r <= 0)
+		return r;
+	r = mounter_covered(s->mounter, s->shm.h->session, age_ns ? NS_PER_S : PATIENCE_NS, &paths, &len,
+			    err);
+	/* A mounter of the previous release tells of none. */
+	return r && r != -EOPNOTSUPP ? r : store(s, now_ns, paths, len);
 }
 
 bool covers_any(const struct session *s)
