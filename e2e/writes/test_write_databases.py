@@ -19,7 +19,7 @@ from harness import ROOT, build_dir, wait_for
 from releases import crash
 from s3_front import S3Front
 from test_contract import start_store
-from writable import flush
+from writable import flush, writable
 
 BANK = ROOT / "e2e/writes/bank.py"
 CLUSTERS = int(os.environ.get("LARDER_CLUSTERS", "3"))
@@ -133,6 +133,39 @@ def test_a_new_cluster_has_a_sound_database_or_an_error(instance, store_name, en
             for folder in instance.state, instance.tier / "larder":
                 shutil.rmtree(folder)
     print(dict(counts))
+
+
+@pytest.mark.long
+def test_the_previous_copy_of_a_mismatched_pair_is_refused_too(instance, origin):
+    def refuse_log_in_new_cluster():
+        crash(instance)
+        for folder in instance.state, instance.tier / "larder":
+            shutil.rmtree(folder)
+        origin.heal()
+        instance.start(text)
+        with pytest.raises(OSError, match="Input/output error"):
+            (app / "db-wal").read_bytes()
+
+    text, app = writable(origin), instance.mount / "app"
+    origin.put("app/db", b"old")
+    with S3Front(origin.endpoint) as front:
+        front.refuses = lambda r: r.command == "PUT" and r.key == "app/db" and r.error(403, "AccessDenied")
+        instance.start(document(source("s3", front.url), write={"mode": "WriteBack", "replicas": 1}))
+        with open(app / "db", "r+b", buffering=0) as db, open(app / "db-wal", "wb", buffering=0) as log:
+            for file in db, log:
+                file.write(b"new")
+                os.fsync(file.fileno())
+            instance.cli("flush", "data", check=1)
+        assert (origin.root / "bucket/app/db-wal").read_bytes() == b"new"
+        refuse_log_in_new_cluster()
+    origin.fault(match="PUT bucket/app/db", status=403, code="AccessDenied")
+    shutil.rmtree(app)
+    app.mkdir()
+    for name in "db-wal", "db":
+        (app / name).write_bytes(b"next")
+    instance.cli("flush", "data", check=1)
+    assert (origin.root / "bucket/.larder-previous-app/db-wal").read_bytes() == b"new"
+    refuse_log_in_new_cluster()
 
 
 @pytest.mark.parametrize("arrives", ["restored", "late"])

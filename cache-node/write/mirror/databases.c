@@ -49,9 +49,29 @@ static int look_at(struct volume *v, struct member *m)
 static bool outdates(const struct member *m, const struct member *other)
 {
 	for (size_t i = 0; i < m->tag.outdated_count; i++)
-		if (!other->is_current || m->tag.outdated[i] == tag_object_id(&other->found))
+		if (!other->is_current || m->tag.outdated[i] == TAG_OUTDATES_ANY ||
+		    m->tag.outdated[i] == tag_object_id(&other->found))
 			return true;
 	return false;
+}
+
+int store_log_is_mismatched(const struct source_writer *writer, const char *key, struct err *err)
+{
+	const char *suffix = path_database_log_suffix(key);
+	struct member log = {.is_current = true}, database = {.is_current = true};
+	char database_key[NS_PATH_MAX + 1];
+	struct err why = {};
+
+	if (!suffix)
+		return 0;
+	(void)snprintf(database_key, sizeof database_key, "%.*s", (int)(strlen(key) - strlen(suffix)), key);
+	int r = source_head(writer, database_key, &database.found, &why);
+
+	if (r || (r = source_head(writer, key, &log.found, &why)) != 0)
+		return r == -ENOENT || r == -EINVAL ? 0 : err_copy(err, r, &why);
+	(void)tag_parse(log.found.tag, &log.tag);
+	(void)tag_parse(database.found.tag, &database.tag);
+	return outdates(&log, &database) || outdates(&database, &log);
 }
 
 static int refuse(struct volume *v, const struct member *log, const struct member *database)

@@ -17,6 +17,12 @@
 /* -EIO if @n is the log of a database, and the store has them from different moments. -ESTALE: look its name up again. */
 [[nodiscard]] int mirror_check_log(struct volume *v, const NsInode *n);
 
+#define TAG_OUTDATES_ANY 0u /* in place of the id of an object, for a copy of such a log */
+
+/* 1 if @key is a log that does not match the database beside it, else 0 or -errno. */
+[[nodiscard]] int store_log_is_mismatched(const struct source_writer *writer, const char *key,
+					  struct err *err);
+
 /* ---- late_uploads.c ---- */
 
 /* The scope of the tags at @path, after the restore of @restored_ns. */

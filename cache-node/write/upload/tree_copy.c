@@ -78,6 +78,22 @@ static struct content *content_of_object(struct step *s)
 	return content_new(s->copying->volume, owned, all);
 }
 
+/* 1 if the original is a log that does not match its database, which @tag then says too; else 0 or -errno. */
+static int keep_mismatch(const struct step *s, char tag[SOURCE_TAG_MAX + 1], struct err *err)
+{
+	char key[NS_PATH_MAX + 1];
+	struct tag_fields fields;
+	int r = s->from.size && store_key_of(s->from_path, key, NULL) == 0
+			? store_log_is_mismatched(s->copying->q->writer, key, err)
+			: 0;
+
+	if (r > 0 && tag_parse(tag, &fields)) {
+		fields.outdated[fields.outdated_count++] = TAG_OUTDATES_ANY;
+		tag_format(&fields, tag);
+	}
+	return r;
+}
+
 static int copy_file(struct step *s, const struct source_condition *condition, struct err *err)
 {
 	const struct tree_copy *q = s->copying->q;
@@ -90,8 +106,10 @@ static int copy_file(struct step *s, const struct source_condition *condition, s
 	const NsReply tagged = {NS_INIT(reply), .path = s->to_path, .inode = &no_inode, .totals = &totals};
 
 	upload_tag(v, &tagged, get_le64(original.bytes), tag);
-	if (has_same_content(s, tag))
-		return 0;
+	int is_mismatched = keep_mismatch(s, tag, err);
+
+	if (is_mismatched < 0 || (!is_mismatched && has_same_content(s, tag)))
+		return is_mismatched;
 	if (s->from.type == VFS_SYMLINK) {
 		CLEANUP(free_str) char *target = mem_strndup(s->from.target, s->from.target_len);
 
