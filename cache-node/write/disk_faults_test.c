@@ -544,6 +544,16 @@ static void the_gate_takes_no_failed_step(UNUSED void **state)
 	sweep(blob_is_orphaned, 1);
 }
 
+/* The disk fails to read a restored file for its upload. */
+static void an_unreadable_blob_is_not_lost_by_a_restore(UNUSED void **state)
+{
+	disk.fault = FAULT_LASTING;
+	for (disk.fails_at = 60; disk.fails_at < 66; disk.fails_at++) {
+		*disk.calls = 0;
+		run_regression_seed(newer_backup_follows, 4711);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -562,6 +572,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(pruning_after_a_restore_leaves_orphans),
 		cmocka_unit_test(moving_to_another_disk_loses_nothing),
 		cmocka_unit_test(the_gate_takes_no_failed_step),
+		cmocka_unit_test(an_unreadable_blob_is_not_lost_by_a_restore),
 	};
 
 	disk.calls =

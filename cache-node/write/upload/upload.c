@@ -714,6 +714,13 @@ static struct absence find_absence(struct upload *u)
 	return s.found;
 }
 
+/* The masters give up a file from a backup whose data is gone, which a disk that only fails to read it does not show. */
+static bool may_have_restored_data(const struct upload *u)
+{
+	return u->change->since_ns < u->restored_ns && u->missing.lease &&
+	       blob_exists(volume_blobs(u->volume), (struct blob_id){u->missing.lease, u->missing.sequence});
+}
+
 static void describe_absence(struct upload *u, int result, NsRequest *q)
 {
 	const struct absence a = find_absence(u);
@@ -730,6 +737,9 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 	} else if (result == -ENODATA && a.state == HOLDERS_GONE) {
 		q->outcome = NS_OUTCOME(HOLDERS_GONE);
 		q->time_ns = a.gone_for_ns;
+	} else if (result == -ENODATA && may_have_restored_data(u)) {
+		q->outcome = NS_OUTCOME(FAILED);
+		q->n_blobs = 0;
 	} else if (result == -ENODATA && a.state == HOLDER_PRESENT) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = ENODATA;
