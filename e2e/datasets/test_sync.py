@@ -251,8 +251,8 @@ def test_a_mount_catches_up_once_its_old_versions_are_closed(origin, instance):
     for number in range(1, 35):
         listings.append(os.open(instance.mount, os.O_RDONLY))
         origin.put("file", b"x" * (number + 1))
-        sync(instance)
-    assert path.stat().st_size < 35
+        done = instance.cli("sync", "data", check=int(number >= 32))
+    assert "held open" in done.stderr and path.stat().st_size < 35
     for fd in listings:
         os.close(fd)
     wait_for("the latest version", lambda: path.stat().st_size == 35)
