@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes the table of docs/benchmarks.md and its chart from bench/results.csv. `make bench` runs it."""
+"""Writes the tables of docs/benchmarks.md and its chart from bench/results.csv. `make bench` runs it."""
 
 import dataclasses
 import html
@@ -11,11 +11,12 @@ import results
 
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
 BEGIN, END = "<!-- make bench writes from here -->", "<!-- make bench writes up to here -->"
-# The rows of the page. Each has a result for all tools, and all stop their clocks at the same event.
-ROWS = [f"versus-{name}" for name in (
+# The rows of the page's two tables; the chart shows the first. In a row, all tools stop their clocks at the same event.
+JOBS = [f"job-{name}" for name in ("load", "epoch", "save", "stored", "resume", "nodes")]
+CALLS = [f"versus-{name}" for name in (
     "large", "large-again", "small", "small-again", "import", "find", "ls-first", "ls-warm", "missing", "create", "rename", "unlink",
     "append", "rewrite", "sqlite-wal", "sqlite", "tar", "tar-stored", "rm", "git", "checkpoint")]
-WIDTH, LEFT, RIGHT, TOP, STEP = 860, 420, 790, 50, 28
+WIDTH, LEFT, RIGHT, TOP, STEP = 860, 420, 700, 50, 28
 GREY, BOLD = 'fill="#5f6b7c"', 'font-weight="bold"'
 
 
@@ -26,6 +27,7 @@ class Comparison:
     others: dict[str, str]  # in Larder's unit
     tool: str  # the fastest of them
     speed: float  # Larder's over that tool's, from the two medians
+    release: str
     is_clear: bool  # the difference is larger than the spread of the rounds
 
     @property
@@ -45,25 +47,30 @@ def compare(result: results.Result) -> Comparison:
     speeds = {name: speed_of(ours, unit) / speed_of(value, unit) for name, value in others.items()}
     best = min(speeds, key=speeds.__getitem__)
     low, high = (float(bound) * speeds[best] / next(iter(speeds.values())) for bound in (result.low, result.high))
-    return Comparison(result.workload, result.larder, others, best, speeds[best], low > 1 or high < 1)
+    return Comparison(result.workload, result.larder, others, best, speeds[best], result.release, low > 1 or high < 1)
 
 
-def comparisons(measured: dict[str, results.Result]) -> list[Comparison]:
+def comparisons(measured: dict[str, results.Result], names: list[str]) -> list[Comparison]:
     """Of the rows that have a range, and so more than one round."""
-    return [compare(measured[name]) for name in ROWS if name in measured and measured[name].low]
+    return [compare(measured[name]) for name in names if name in measured and measured[name].low]
 
 
-def update(page: str, rows: list[Comparison]) -> str:
+def table_of(rows: list[Comparison]) -> list[str]:
+    tools = sorted({tool for c in rows for tool in c.others}, key=str.lower)
+    table = [["Workload", f"Larder {', '.join(sorted({c.release for c in rows}))}", *tools, "Larder's speed"], ["---"] * (len(tools) + 3)]
+    for c in rows:
+        values = [f"**{c.others[tool]}**" if tool == c.tool else c.others.get(tool, "") for tool in tools]
+        table.append([c.workload, c.ours, *values, c.verdict])
+    return [f"| {' | '.join(line)} |" for line in table]
+
+
+def update(page: str, measured: dict[str, results.Result]) -> str:
     before, _, rest = page.partition(BEGIN)
     _, found, after = rest.partition(END)
     if not found:
         raise ValueError(f"the page lacks the lines {BEGIN} and {END}")
-    tools = sorted({tool for c in rows for tool in c.others}, key=str.lower)
-    table = [["Workload", "Larder", *tools, "Larder's speed"], ["---"] * (len(tools) + 3)]
-    for c in rows:
-        values = [f"**{c.others[tool]}**" if tool == c.tool else c.others.get(tool, "fails") for tool in tools]
-        table.append([c.workload, c.ours, *values, c.verdict])
-    return "\n".join([before + BEGIN, "", *(f"| {' | '.join(line)} |" for line in table), "", END + after])
+    jobs, calls = (table_of(comparisons(measured, names)) for names in (JOBS, CALLS))
+    return "\n".join([before + BEGIN, "", "## Jobs", "", *jobs, "", "## File system calls", "", *calls, "", END + after])
 
 
 def draw(rows: list[Comparison]) -> str:
@@ -92,9 +99,9 @@ def draw(rows: list[Comparison]) -> str:
 
 
 def main() -> None:
-    page, rows = DOCS / "benchmarks.md", comparisons(results.read())
-    page.write_text(update(page.read_text(encoding="utf-8"), rows), encoding="utf-8")
-    (DOCS / "benchmarks.svg").write_text(draw(rows), encoding="utf-8")
+    page, measured = DOCS / "benchmarks.md", results.read()
+    page.write_text(update(page.read_text(encoding="utf-8"), measured), encoding="utf-8")
+    (DOCS / "benchmarks.svg").write_text(draw(comparisons(measured, JOBS)), encoding="utf-8")
 
 
 if __name__ == "__main__":

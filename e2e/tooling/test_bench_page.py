@@ -8,10 +8,11 @@ import results
 
 
 def test_the_page_and_the_chart_show_the_recorded_results():
-    rows = page.comparisons(results.read())
+    measured = results.read()
+    rows = page.comparisons(measured, page.JOBS)
     text, chart = ((page.DOCS / name).read_text(encoding="utf-8") for name in ("benchmarks.md", "benchmarks.svg"))
-    assert (text, chart) == (page.update(text, rows), page.draw(rows)), "run python3 bench/page.py"
-    assert len(xml.etree.ElementTree.fromstring(chart).findall("*[@stroke-width]")) == len(rows) > 10
+    assert (text, chart) == (page.update(text, measured), page.draw(rows)), "run python3 bench/page.py"
+    assert len(xml.etree.ElementTree.fromstring(chart).findall("*[@stroke-width]")) == len(page.JOBS)
 
 
 @pytest.mark.parametrize(("larder", "baseline", "low", "high", "tool", "verdict"), [
