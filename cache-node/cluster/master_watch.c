@@ -131,7 +131,6 @@ static bool apply_dataset(struct member *m, uint64_t cluster, const Larder__V1__
 	return is_new;
 }
 
-/* *@wants becomes true if other credentials may be needed than at the last revision. */
 /* A requested sync may be the test of new keys, which the masters then have already. */
 static void pull_for_sync(struct member *m, const Larder__V1__ClusterJob *job)
 {
@@ -143,6 +142,7 @@ static void pull_for_sync(struct member *m, const Larder__V1__ClusterJob *job)
 		member_pull_for(m, NULL);
 }
 
+/* *@wants becomes true if other credentials may be needed than at the last revision. */
 static int apply_changes(struct member *m, struct others *o, bool *wants, const Larder__V1__Changes *c,
 			 struct err *err)
 {

@@ -33,8 +33,7 @@ int workloads_report(Larder__V1__PeerReport *report)
 void workloads_metrics(struct page *p)
 {
 	static const char *const metrics[WORKLOAD_COUNTERS][2] = {
-		{"workload_store_bytes_total",
-		 "Bytes that the workloads of a namespace caused to be read from stores."},
+		{"workload_store_bytes_total", "Bytes read from stores for the workloads of a namespace."},
 		{"workload_store_requests_total",
 		 "Reads, lookups and listings at stores that workloads caused."},
 		{"workload_peer_bytes_total", "Bytes that workloads read from other nodes."},

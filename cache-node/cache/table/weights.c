@@ -114,7 +114,7 @@ bool weights_note_read(struct cache_object *o, const struct cache_read *r, bool 
 	if (before / WEIGHTS_START_BYTES == w->read_bytes / WEIGHTS_START_BYTES || !w->has_missed)
 		return false;
 	w->has_missed = false;
-	w->reported_bytes = MAX(bytes, WEIGHTS_START_BYTES);
+	w->reported_bytes = bytes;
 	return !o->bypass && !object_is_sealed(o) && clock_mono_ns() >= w->muted_until_ns;
 }
 

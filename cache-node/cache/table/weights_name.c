@@ -40,7 +40,7 @@ bool weights_name_parse(const char *path, struct weights_name *ret)
 	const char *slash = strrchr(path, '/'), *name = slash ? slash + 1 : path,
 		   *extension = strrchr(name, '.');
 
-	*ret = (struct weights_name){.header_bytes = UINT64_C(2) << 20, .shards = 1};
+	*ret = (struct weights_name){.shards = 1};
 	for (size_t i = 0; extension && i < LENGTH(formats); i++) {
 		if (strcmp(extension, formats[i].extension) != 0 || !strstr(name, formats[i].stem))
 			continue;

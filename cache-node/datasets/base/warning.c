@@ -17,20 +17,22 @@ void dataset_status_warn(Larder__V1__DatasetStatus *s, char *text)
 	}
 }
 
-void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text)
+/* Sets the warning's bit in *@marks. */
+static void warn_and_mark(Larder__V1__DatasetStatus *s, char *text, uint64_t *marks)
 {
 	size_t at = s->n_warnings;
 
 	dataset_status_warn(s, text);
 	if (at < MIN(s->n_warnings, 64u))
-		s->history_warnings |= UINT64_C(1) << at;
+		*marks |= UINT64_C(1) << at;
+}
+
+void dataset_status_recount(Larder__V1__DatasetStatus *s, char *text)
+{
+	warn_and_mark(s, text, &s->history_warnings);
 }
 
 void dataset_status_warn_of_outage(Larder__V1__DatasetStatus *s, char *text)
 {
-	size_t at = s->n_warnings;
-
-	dataset_status_warn(s, text);
-	if (at < MIN(s->n_warnings, 64u))
-		s->store_warnings |= UINT64_C(1) << at;
+	warn_and_mark(s, text, &s->store_warnings);
 }
