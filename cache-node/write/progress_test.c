@@ -13,7 +13,7 @@
 #define SHARD_BYTES 120
 
 static enum { IN_PLACE, BY_RENAME, BY_PATTERN, REWRITTEN, REPLACED, STYLES } style;
-static unsigned newest_stored;
+static unsigned newest_stored, other_objects;
 
 static struct text shard(unsigned step)
 {
@@ -98,13 +98,40 @@ static void rotate(bool is_healthy)
 	}
 	faults->alive = false;
 	converge();
-	require(newest_stored == STEPS && count_objects(NULL) == (style >= REWRITTEN ? 1u : 4u) + logs,
+	require(newest_stored == STEPS &&
+			count_objects(NULL) == (style >= REWRITTEN ? 1u : 4u) + logs + other_objects,
 		"the last checkpoint is not all that is left");
 	require(!logs || strlen(object_at("log")->text) == STEPS, "the log lacks lines");
 }
 
 static void rotate_on_healthy_store(void)
 {
+	rotate(true);
+}
+
+/* It keeps its log, and is opened for each transaction. */
+static void *use_database(UNUSED void *unused)
+{
+	while (newest_stored < STEPS) {
+		struct volume_file *f = nullptr;
+
+		must(open_path(enter(0), "metrics.db", true, &f));
+		must(volume_write(f, nullptr, &(uint64_t){0}, (const uint8_t *)"m", 1));
+		must(volume_sync_closed(f));
+		volume_close(f, true);
+		fiber_sleep((int64_t)below(4 * NS_PER_S));
+	}
+	return nullptr;
+}
+
+static void rotate_beside_a_database(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	save(enter(0), "metrics.db", "0");
+	save(enter(0), "metrics.db-wal", "w");
+	converge();
+	other_objects = 2;
+	(void)fiber_start(1, use_database, nullptr);
 	rotate(true);
 }
 
@@ -758,6 +785,11 @@ static void take_over_a_volume(void)
 
 /* ---- the tests ---- */
 
+static void a_database_holds_back_no_checkpoint(UNUSED void **state)
+{
+	run_some_schedules(rotate_beside_a_database, SCHEDULES / 10);
+}
+
 static void the_bucket_advances_when_saves_come_too_fast(void **state)
 {
 	run_some_schedules(rotate_on_healthy_store, SCHEDULES / 5);
@@ -854,6 +886,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(the_bucket_advances_when_saves_come_too_fast),
+		cmocka_unit_test(a_database_holds_back_no_checkpoint),
 		cmocka_unit_test(cuts_and_markers_keep_a_whole_checkpoint_under_faults),
 		cmocka_unit_test(replaced_directories_show_no_mixture),
 		cmocka_unit_test(a_busy_replaced_directory_is_shown),

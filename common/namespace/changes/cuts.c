@@ -274,6 +274,8 @@ void change_prepare(struct txn *t, const char *path, const NsInode *n, enum modi
 	bool is_unneeded = is_in_cut && how == MODIFY_UNLINK && is_made_by_delegation(t, n) &&
 			   !order_has_waiters(t, scope_path(c), c->first_closed_ns, cut_ns);
 	is_unneeded |= database_of_log(t, path) != nullptr; /* an earlier log would not fit it */
+	/* Such a database is not sealed either. A close leaves it pending, as an edit does. */
+	is_unneeded |= how == MODIFY_CLOSE && joint_prevents_seal(t, c, n, how);
 	NsVersion *v = is_in_cut && !is_left_out && !is_unneeded && !c->sealed && may_seal(t, c, how) &&
 				       !joint_prevents_seal(t, c, n, how)
 			       ? cut_version_of(t, c, n, how)
