@@ -4,7 +4,9 @@
 #define NODES 4u
 #include "cache-node/peer/write_health.h"
 #include "cache-node/write/lost.h"
+#include "cache-node/write/staging/private.h"
 #include "cache-node/write/test_faults.h"
+#include "common/base/fd.h"
 
 #define SICK           (NODES - 1)
 #define RANKS_PER_NODE 2u
@@ -496,6 +498,121 @@ static void a_read_fails_soon_if_no_holder_can_read(void **state)
 	run_some_schedules(read_from_a_failing_disk, 2);
 }
 
+/* ---- a restored file that its holder cannot read ---- */
+
+enum defect { READ_ERROR, DAMAGED_HEADER, DAMAGED_DATA, UNOPENED_DISK, DEFECTS };
+
+static struct {
+	enum defect defect;
+	struct text path, aside;
+} spoiled;
+
+static int find_blob(const char *path, UNUSED const struct stat *st, int type, struct FTW *position)
+{
+	if (type == FTW_F && blob_parse_name(path + position->base, &(struct blob_id){}))
+		spoiled.path = text_of("%s", path);
+	return 0;
+}
+
+static void flip_byte(uint64_t offset)
+{
+	CLEANUP(fd_close) int fd = open(spoiled.path.s, O_RDWR | O_CLOEXEC);
+	uint8_t byte;
+
+	must(fd_pread_full(fd, &byte, 1, offset));
+	byte ^= 1;
+	must(fd_pwrite_full(fd, &byte, 1, offset));
+}
+
+static void set_defect(bool has_it)
+{
+	if (spoiled.defect == DAMAGED_HEADER || spoiled.defect == DAMAGED_DATA) {
+		flip_byte(spoiled.defect == DAMAGED_DATA ? BLOB_DATA_OFFSET : 0);
+		return;
+	}
+	bool uses_directory = spoiled.defect == READ_ERROR;
+
+	volume_blobs(world.nodes[1].volume)->has_unopened_place = has_it && !uses_directory;
+	if (has_it)
+		CHECK(rename(spoiled.path.s, spoiled.aside.s) == 0 &&
+		      (!uses_directory || mkdir(spoiled.path.s, 0700) == 0));
+	else
+		CHECK((!uses_directory || rmdir(spoiled.path.s) == 0) &&
+		      rename(spoiled.aside.s, spoiled.path.s) == 0);
+}
+
+/* The disk recovers after an upload has given up reading, and before it asks why. */
+static int64_t recover_at_the_probe(const NsRequest *q)
+{
+	static int64_t first_ns;
+
+	first_ns = first_ns || q->op != NS_OP(LOCATE) ? first_ns : fibers.now_ns;
+	if (q->op == NS_OP(LOCATE) && fibers.now_ns - first_ns >= NS_PER_S + (int64_t)below(NS_PER_S / 4)) {
+		set_defect(false);
+		world.delay_ns = nullptr;
+	}
+	return 0;
+}
+
+static void require_advice(void)
+{
+	CLEANUP(ns_reply_free) NsReply *left = ask((NsRequest){NS_REQUEST(PENDING)});
+
+	require(left->n_changes == 1 && left->changes[0]->error == EIO &&
+			strstr(left->changes[0]->message, "larder pending --discard"),
+		"the file is not listed with advice: %s", left->n_changes ? left->changes[0]->message : "");
+}
+
+/* Failed uploads move on to other nodes, so both the holder and those meet the defect. */
+static void restore_an_unreadable_file(void)
+{
+	enum {
+		RECOVERS_SOON,
+		RECOVERS_LATER,
+		CONFLICTS,
+		IS_DISCARDED,
+		ENDS
+	} end = world.seed / DEFECTS % ENDS;
+
+	world.spec.write.mode = WRITE_BACK;
+	network_start();
+	world.refused_prefix = "file";
+	save(enter(1), "file", "acknowledged");
+	fibers.current->group = 0;
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(nftw(text_of("/proc/self/fd/%d/", world.nodes[1].root_fd).s, find_blob, 8, 0) == 0);
+	spoiled.defect = world.seed % DEFECTS;
+	spoiled.aside = text_of("/proc/self/fd/%d/aside", world.nodes[1].root_fd);
+	set_defect(true);
+	struct kv *backup = copy_of_records();
+
+	ELSEWHERE(must(namespace_restore(backup, NAMESPACE, fibers.now_ns)));
+	world.kv = backup;
+	elect_leader();
+	world.refused_prefix = nullptr;
+	world.delay_ns = end == RECOVERS_SOON ? recover_at_the_probe : nullptr;
+	if (end == CONFLICTS)
+		store_set("file", "theirs", nullptr, true);
+	fiber_sleep(STORED_NS);
+	if (end != RECOVERS_SOON)
+		require_advice();
+	if (end == IS_DISCARDED) {
+		must(discard_pending("file", false, nullptr));
+		heal_and_converge(&(struct fiber){});
+		require(!count_objects(nullptr), "a discarded file is stored");
+		return;
+	}
+	if (end != RECOVERS_SOON)
+		set_defect(false);
+	heal_and_converge(&(struct fiber){});
+	require(count_objects("acknowledged") == 1, "the file was given up");
+}
+
+static void a_read_error_is_no_proof_of_a_loss(UNUSED void **state)
+{
+	run_some_schedules(restore_an_unreadable_file, 4 * DEFECTS);
+}
+
 static void *pause_the_search_and_drain(UNUSED void *unused)
 {
 	fiber_sleep(NS_PER_S / 2);
@@ -572,6 +689,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(scratch_survives_the_loss_of_a_node),
 		cmocka_unit_test(only_files_that_cannot_return_are_removed),
 		cmocka_unit_test(a_read_fails_soon_if_no_holder_can_read),
+		cmocka_unit_test(a_read_error_is_no_proof_of_a_loss),
 		cmocka_unit_test(second_copies_cost_no_room),
 		cmocka_unit_test(a_bystander_is_quiet_but_takes_over),
 		cmocka_unit_test(a_full_staging_area_keeps_the_last_closed_version),

@@ -464,6 +464,7 @@ static void deliver_an_upload_late(void)
 	store_set("d/db", "rows", NULL, true);
 	world.delayed_key = "d/db-journal";
 	world.repeats_delayed = below(2);
+	world.fails_after_repeat = world.seed % 2;
 	save(enter(0), "d/db-journal", "hot");
 	flush_all();
 	const struct object answered = *object_at("d/db-journal");

@@ -52,11 +52,11 @@ static int probe(struct content *c, struct blob_id *ret_blob)
 		const struct extent *x = &c->extents.items[i];
 		*ret_blob = x->blob;
 		if (x->blob.lease && (!i || blob_id_compare(&x->blob, &x[-1].blob) != 0))
-			r = replicas_probe_readable(c->volume, x);
+			r = replicas_probe(c->volume, x);
 		if (r == -EREMOTE)
 			r = spilled_or_staged_probe(c->volume, x);
 	}
-	return r;
+	return r == -EUCLEAN ? -ENODATA : r;
 }
 
 /* 1 if the file of this missing blob may be removed, 0 if not, or -errno. */

@@ -30,16 +30,19 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	NsBlob *wanted = &(NsBlob){NS_INIT(blob), .lease = x->blob.lease, .sequence = x->blob.sequence};
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
-	if (blob_read(volume_blobs(v), x->blob, x->blob_offset, buffer, x->length, false) == 0)
+	int r = blob_read(volume_blobs(v), x->blob, x->blob_offset, buffer, x->length, false);
+	bool is_unreadable = r != -ENOENT;
+
+	if (!r)
 		return 0;
 	for (size_t i = 0; i < NODES; i++) {
-		int r;
 		ELSEWHERE(r = blob_read(volume_blobs(world.nodes[i].volume), x->blob, x->blob_offset, buffer,
 					x->length, false));
 		if (!r && world.nodes[i].is_away && world.nodes[i].volume != v)
 			return world.nodes[i].gone_ns ? -ENODATA : -EHOSTDOWN;
 		if (!r)
 			return 0;
+		is_unreadable |= r != -ENOENT;
 	}
 	bool may_return = collect_may_take_back(v, x->blob);
 
@@ -48,6 +51,7 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	return !reply->n_blobs          ? -ESTALE
 	       : reply->blobs[0]->spill ? -EREMOTE
 	       : may_return             ? -EHOSTUNREACH
+	       : is_unreadable          ? -EUCLEAN
 					: -ENODATA;
 }
 

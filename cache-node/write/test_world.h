@@ -94,6 +94,7 @@ static struct {
 	struct object delayed;          /* and is left here */
 	bool repeats_delayed;           /* the same call then sends it again, */
 	uint64_t repeats;               /* and counts that */
+	bool fails_after_repeat;        /* the HEAD that follows such a call times out */
 	bool is_full;                   /* the store refuses new objects with ENOSPC */
 	const char *full_prefix;        /* the same only for these keys; NULL: none */
 	int64_t upload_ns_per_byte;
@@ -231,6 +232,10 @@ static int model_head(struct write_job *job)
 	int r = send_request(job, 0);
 	const struct object *o = object_at(job->key);
 
+	if (!r && world.repeats && world.fails_after_repeat) {
+		world.fails_after_repeat = false;
+		return write_fail(job, -ERR_UNREACHABLE, NULL);
+	}
 	if (r || !o)
 		return r ? r : write_fail(job, -ENOENT, NULL);
 	job->result = (struct source_object){

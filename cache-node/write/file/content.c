@@ -159,7 +159,7 @@ static int read_blob(struct content *c, uint64_t stream, const struct extent *x,
 	if (r == -EREMOTE)
 		return spilled_read(c, stream, x, buffer, err);
 	c->volume->files->read_bytes += stream && !r ? x->length : 0;
-	if (r == -EHOSTUNREACH || r == -EHOSTDOWN || r == -ENODATA)
+	if (replicas_lack_data(r))
 		return err_set(err, r, "no reachable node has the staged data of %s", c->reply->inode->name);
 	return r;
 }

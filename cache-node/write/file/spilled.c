@@ -122,6 +122,10 @@ int spilled_or_staged_probe(struct volume *v, const struct extent *x)
 	CLEANUP(content_unref) struct content *object = b.object;
 	if (store_writer(v, &writer, NULL) != 0)
 		return -EHOSTUNREACH;
+	const struct validator known = ns_validator(object->reply->inode->object);
+
 	r = source_head(&writer, object->reply->inode->object->path, &found, NULL);
-	return r == -ENOENT ? explain_absence(v, x->blob, NULL) : r ? -EHOSTUNREACH : 0;
+	if (r && r != -ENOENT)
+		return -EHOSTUNREACH;
+	return !r && validator_equal(&found.validator, &known) ? 0 : explain_absence(v, x->blob, NULL);
 }

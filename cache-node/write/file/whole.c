@@ -62,8 +62,7 @@ static int probe(struct content *c, bool will_read)
 
 bool content_drop_if_lost(const struct content *c, int *result)
 {
-	if (!volume_evicts(c->volume) ||
-	    (*result != -ENODATA && *result != -EHOSTDOWN && *result != -EHOSTUNREACH))
+	if (!volume_evicts(c->volume) || !replicas_lack_data(*result))
 		return false;
 	*result = losses_drop_file(c->volume, c->reply->inode);
 	return true;

@@ -208,8 +208,11 @@ static int take_journal(const struct visit *v, const char *name)
 
 	if (fstatat(v->dir_fd, name, &there, 0) != 0)
 		return -errno;
-	if (!text_after(name, STAGING_LOG_PREFIX) && fstatat(v->staging->dir_fd, name, &here, 0) == 0 &&
-	    here.st_mtime > there.st_mtime)
+	bool is_here = fstatat(v->staging->dir_fd, name, &here, 0) == 0;
+
+	if (!is_here && errno != ENOENT)
+		return -errno;
+	if (is_here && !text_after(name, STAGING_LOG_PREFIX) && here.st_mtime > there.st_mtime)
 		return staging_delete_record(v->dir_fd, name);
 	int r = copy_file(v->dir_fd, v->staging->dir_fd, name);
 	return r ? r : staging_delete(v->dir_fd, name, proof_of_copy(v->staging->dir_fd));
@@ -243,18 +246,23 @@ static int open_directory(int parent_fd, const char *name, bool make)
 	CLEANUP(fd_close)
 	int top = make ? make_directory(parent_fd, DIRECTORY) : openat(parent_fd, DIRECTORY, flags);
 
-	if (top < 0)
-		return top;
-	return make ? make_directory(top, name) : openat(top, name, flags);
+	if (make)
+		return top < 0 ? top : make_directory(top, name);
+	int fd = top < 0 ? top : openat(top, name, flags);
+
+	return fd < 0 ? -errno : fd;
 }
 
-/* A place that cannot be opened is like a lost disk, and must not keep the dataset from using the others. */
+/* A place that cannot be opened must not keep the dataset from using the others. */
 static int open_other(struct staging *s, const char *name)
 {
 	const struct staging_layout *layout = &s->space->layout;
 	size_t index = s->other_count++;
-	int fd = open_directory(layout->other_fds[index], name, index < layout->disk_count);
+	int fd = open_directory(layout->other_fds[index], name, false);
 
+	s->has_unopened_place |= fd < 0 && fd != -ENOENT;
+	if (fd == -ENOENT && index < layout->disk_count)
+		fd = open_directory(layout->other_fds[index], name, true);
 	s->other_fds[index] = fd < 0 ? -1 : staging_is_same_place(fd, s->dir_fd) ? fd_close(fd) : fd;
 	if (s->other_fds[index] < 0)
 		return 0;
@@ -490,11 +498,17 @@ static uint32_t checksum_of(const struct blob_header *h)
 	return crc32c(0, (const uint8_t *)h + sizeof h->checksum, sizeof *h - sizeof h->checksum);
 }
 
-static bool read_header(int fd, struct blob_id id, struct blob_header *h)
+/* 0, -ERR_CORRUPT if the blob is damaged or not sealed yet, or the error of the disk. */
+static int read_header(int fd, struct blob_id id, struct blob_header *h)
 {
-	return fd_pread_full(fd, h, sizeof *h, 0) == 0 && h->magic == MAGIC &&
-	       h->checksum == checksum_of(h) && blob_id_compare(&h->id, &id) == 0 &&
-	       h->size <= BLOB_BYTES_MAX;
+	int r = fd_pread_full(fd, h, sizeof *h, 0);
+
+	if (r)
+		return r == -ENODATA ? -ERR_CORRUPT : r;
+	bool is_valid = h->magic == MAGIC && h->checksum == checksum_of(h) &&
+			blob_id_compare(&h->id, &id) == 0 && h->size <= BLOB_BYTES_MAX;
+
+	return is_valid ? 0 : -ERR_CORRUPT;
 }
 
 /* The start of a blob's file. */
@@ -534,10 +548,14 @@ int blob_resume(struct blob_writer *w, struct staging *s, struct blob_id id)
 	w->fd = open_anywhere(s, w->name, O_RDWR | O_CLOEXEC, &w->place);
 	if (w->fd < 0)
 		return -errno;
-	if (read_header(w->fd, id, &sealed)) {
+	int r = read_header(w->fd, id, &sealed);
+
+	if (!r)
 		w->header = sealed;
-		return 0;
-	}
+	else if (r != -ERR_CORRUPT)
+		w->fd = fd_close(w->fd);
+	if (r != -ERR_CORRUPT)
+		return r;
 	ssize_t n;
 	while ((n = pread(w->fd, block, MIN(BLOB_BLOCK_BYTES, BLOB_BYTES_MAX - w->header.size),
 			  (off_t)(DATA_AT + w->header.size))) > 0)
@@ -757,8 +775,10 @@ static int read_range(const struct staging *s, struct blob_id id, uint64_t offse
 
 	if (fd < 0)
 		return -errno;
-	if (!read_header(fd, id, &h))
-		return growing ? fd_pread_full(fd, buffer, len, DATA_AT + offset) : -ERR_CORRUPT;
+	int r = read_header(fd, id, &h);
+
+	if (r)
+		return growing && r == -ERR_CORRUPT ? fd_pread_full(fd, buffer, len, DATA_AT + offset) : r;
 	return offset > h.size || len > h.size - offset
 		       ? -ERR_CORRUPT
 		       : read_verified(fd, &h, offset, buffer, len, checksums);
@@ -803,7 +823,7 @@ bool blob_is_present(const struct staging *s, struct blob_id id, uint32_t size, 
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 	struct blob_header h;
 	uint8_t first;
-	bool intact = fd >= 0 && read_header(fd, id, &h) && h.size == size;
+	bool intact = fd >= 0 && read_header(fd, id, &h) == 0 && h.size == size;
 
 	for (uint32_t at = 0; verify && intact && at < size; at += BLOB_BLOCK_BYTES)
 		intact = read_verified(fd, &h, at, &first, 1, NULL) == 0;
@@ -815,14 +835,14 @@ bool blob_has_survived(const struct staging *s, struct blob_id id, uint32_t boot
 	CLEANUP(fd_close) int fd = open_blob(s, id);
 	struct blob_header h;
 
-	return fd >= 0 && read_header(fd, id, &h) &&
+	return fd >= 0 && read_header(fd, id, &h) == 0 &&
 	       (!h.boot || h.boot == boot || blob_is_present(s, id, h.size, true));
 }
 
 /* ---- moving between places ---- */
 
-/* An intact copy in a writable place is never replaced; readers find it first. A blob that is not sealed may still have a writer,
- * and stays for now. */
+/* Of two copies, one goes only if the other has been read and found intact. A blob that is not sealed may still have a writer, and
+ * stays for now. */
 static int move_blob(struct staging *s, size_t from, const char *name, struct blob_id id)
 {
 	CLEANUP(fd_close) int fd = openat(staging_place_fd(s, from), name, O_RDONLY | O_CLOEXEC);
@@ -830,21 +850,25 @@ static int move_blob(struct staging *s, size_t from, const char *name, struct bl
 
 	if (fd < 0)
 		return errno == ENOENT ? 0 : -errno;
-	if (!read_header(fd, id, &h))
+	if (read_header(fd, id, &h) != 0)
 		return -EBUSY;
 	size_t to = place_for_copy(s, name);
 	if (to >= from) /* that place has just become writable */
 		return 0;
-	uint64_t replaced = disk_bytes_of(staging_place_fd(s, to), name);
-	if (!replaced || !blob_is_present(s, id, h.size, true)) {
-		int r = staging_room_on_disk(s, to) < h.size
-				? -ENOSPC
-				: copy_file(staging_place_fd(s, from), staging_place_fd(s, to), name);
+	const struct staging source = {.dir_fd = staging_place_fd(s, from)},
+			     target = {.dir_fd = staging_place_fd(s, to)};
+	uint64_t replaced = disk_bytes_of(target.dir_fd, name);
+
+	if (!blob_is_present(&target, id, h.size, true)) {
+		if (blob_exists(&target, id) && !blob_is_present(&source, id, h.size, true))
+			return -EIO;
+		int r = staging_room_on_disk(s, to) < h.size ? -ENOSPC
+							     : copy_file(source.dir_fd, target.dir_fd, name);
 		if (r)
 			return r;
 		staging_charge(s, to, disk_bytes(DATA_AT + h.size) - replaced);
 	}
-	return delete_in(s, from, name, proof_of_copy(staging_place_fd(s, to)));
+	return delete_in(s, from, name, proof_of_copy(target.dir_fd));
 }
 
 static int gather_file(void *ctx, const char *name)

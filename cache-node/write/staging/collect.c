@@ -162,16 +162,18 @@ static int take_orphans_back(void *volume, size_t place, int dir_fd)
 
 static int stop_at_blob(void *name, UNUSED size_t place, int dir_fd)
 {
-	return faccessat(dir_fd, name, F_OK, 0) == 0 || errno != ENOENT;
+	return faccessat(dir_fd, name, F_OK, 0) == 0 ? 1 : errno == ENOENT ? 0 : -errno;
 }
 
-bool collect_may_take_back(struct volume *v, struct blob_id id)
+int collect_may_take_back(struct volume *v, struct blob_id id)
 {
 	struct blob_name name = blob_name_of(id);
 
 	if (v->staging->taken_back_ns == volume_totals(v).restored_ns)
-		return false;
-	return orphans_each_directory(v, stop_at_blob, name.text) != 0 || blob_exists(&v->staging->blobs, id);
+		return 0;
+	int r = orphans_each_directory(v, stop_at_blob, name.text);
+
+	return r ? r : blob_exists(&v->staging->blobs, id);
 }
 
 /* Watches this node's blobs that have died since the last call. 1 if those are not known, else 0 or -errno. */

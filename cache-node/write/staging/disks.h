@@ -39,6 +39,7 @@ struct staging {
 		[STAGING_SPARES]; /* owned descriptors plus 1, on the writable places in turn; 0: none */
 	atomic_bool lacks_tmpfile;
 	bool is_evictable;
+	bool has_unopened_place; /* which may have any blob that the others lack */
 };
 
 /* The directory of @s in @place; -1 if it has none. */

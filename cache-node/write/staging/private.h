@@ -167,8 +167,8 @@ MUST_CHECK int repair_each_held(struct volume *v, int (*visit)(void *ctx, const 
 /* Whether this node takes a second copy of @bytes. */
 bool second_copy_fits(struct volume *v, uint64_t bytes);
 
-/* Whether the last restore may yet bring this blob back from the orphans. */
-bool collect_may_take_back(struct volume *v, struct blob_id id);
+/* 1 if the last restore may yet bring this blob back from the orphans, else 0 or -errno. */
+int collect_may_take_back(struct volume *v, struct blob_id id);
 
 /* See collect_begin_transit(). */
 bool collect_is_in_transit(struct volume *v, struct blob_id id);

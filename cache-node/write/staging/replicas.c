@@ -396,7 +396,7 @@ static int pull_extent(struct volume *v, const Larder__V1__ClusterNode *node, co
 	struct peer_exchange e = {.node = node, .into = buffer, .checksums = checksums};
 
 	if (exchange(v, x, &e) != PEER_OK)
-		return e.result == PEER_MISS ? -ENODATA : -EHOSTUNREACH;
+		return e.result == PEER_MISS || e.result == PEER_UNREADABLE ? -ENODATA : -EHOSTUNREACH;
 	return e.checksummed == x->length ? blob_append_summed(w, buffer, (uint32_t)x->length, checksums)
 					  : blob_append(w, buffer, (uint32_t)x->length);
 }
@@ -442,6 +442,14 @@ int replicas_pull(struct volume *v, const char *from, struct blob_id id, uint32_
 
 /* ---- reading ---- */
 
+/* No open directory has the blob. An upload may give its file up on PEER_MISS, so that needs an answer from every disk. */
+static enum peer_result explain_absence(struct volume *v, struct blob_id id)
+{
+	int r = collect_may_take_back(v, id);
+
+	return r > 0 ? PEER_FAILED : r || v->staging->blobs.has_unopened_place ? PEER_UNREADABLE : PEER_MISS;
+}
+
 /* @checksums is as for blob_read_summed(). */
 static enum peer_result read_local(struct volume *v, const struct extent *x, uint8_t *buffer,
 				   uint32_t *checksums)
@@ -452,15 +460,13 @@ static enum peer_result read_local(struct volume *v, const struct extent *x, uin
 	if (!r && x->length == 1 && volume_evicts(v) && !v->staging->evictor.is_verified &&
 	    !blob_has_survived(&v->staging->blobs, x->blob, v->all->boot))
 		r = -ERR_CORRUPT;
-	if (r == -ENOENT) /* an upload gives up a file of which no holder has a copy */
-		return collect_may_take_back(v, x->blob) ? PEER_UNREADABLE : PEER_MISS;
+	if (r == -ENOENT)
+		return explain_absence(v, x->blob);
 	if (!r)
 		return PEER_OK;
 	(void)volume_fail(v, "cannot read staged data", err_text(r));
 	repair_note_damage(v, x->blob);
-	if (orphans_error_is_transient(r)) /* the disk is not at fault */
-		return PEER_FAILED;
-	return r == -ERR_CORRUPT ? PEER_MISS : PEER_UNREADABLE;
+	return orphans_error_is_transient(r) ? PEER_FAILED : PEER_UNREADABLE;
 }
 
 /* A copy that its sender needs takes the room of second copies, and gets a moment for that. */
@@ -591,8 +597,8 @@ static int locate_holders(struct volume *v, struct blob_id id, NsReply **ret)
 	return (*ret)->blobs[0]->spill ? -EREMOTE : 0;
 }
 
-/* The holders in @asked lack the blob. It is missing only if no copy has moved while they were asked. */
-static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *asked)
+/* No holder in @asked has given the blob. That @result counts only if no copy has moved while they were asked. */
+static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *asked, int result)
 {
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 	int r = locate_holders(v, id, &reply);
@@ -604,13 +610,12 @@ static int confirm_missing(struct volume *v, struct blob_id id, const NsBlob *as
 
 	for (size_t i = 0; is_same && i < now->n_holders; i++)
 		is_same = strcmp(now->holders[i], asked->holders[i]) == 0;
-	return is_same ? -ENODATA : -EHOSTUNREACH;
+	return is_same ? result : -EHOSTUNREACH;
 }
 
-/* -EHOSTUNREACH: a holder that counts as live did not answer, or the holders have just changed. An error of a holder's disk
- * counts as no answer, or with @errors_are_final as a missing copy. */
+/* Asks each holder once, and returns as replicas_read() does. */
 static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
-			     const struct extent *whole, uint8_t *buffer, bool errors_are_final)
+			     const struct extent *whole, uint8_t *buffer)
 {
 	CLEANUP(peer_members_unref) struct peer_members *members = peers_members(v->all->config.peers);
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
@@ -621,6 +626,7 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 	r = v->all->config.peers && !members ? -EHOSTUNREACH : -ENODATA;
 	size_t count = reply->blobs[0]->n_holders;
 	size_t first = own_rank(members); /* readers share the holders */
+	bool has_unreadable_copy = false;
 	for (size_t i = 0; i < count; i++) {
 		const char *name = reply->blobs[0]->holders[(first + i) % count];
 		const Larder__V1__ClusterNode *node = member_named(members, name);
@@ -634,17 +640,20 @@ static int read_from_holders(struct volume *v, _Atomic uint64_t *holder, const s
 		}
 		if (is_self)
 			repair_note_damage(v, x->blob);
-		if (result != PEER_MISS && (result != PEER_UNREADABLE || !errors_are_final))
+		has_unreadable_copy |= result == PEER_UNREADABLE;
+		if (result != PEER_MISS && result != PEER_UNREADABLE)
 			r = -EHOSTUNREACH;
 		int64_t age_ns;
 		if (r == -ENODATA && !is_self && !node &&
 		    datasets_node_is_gone(v->all->config.datasets, name, &age_ns) != 1)
 			r = -EHOSTDOWN;
 	}
-	return r == -ENODATA ? confirm_missing(v, x->blob, reply->blobs[0]) : r;
+	return r == -ENODATA
+		       ? confirm_missing(v, x->blob, reply->blobs[0], has_unreadable_copy ? -EUCLEAN : r)
+		       : r;
 }
 
-static int probe_holders(struct volume *v, const struct extent *x, bool errors_are_final)
+int replicas_probe(struct volume *v, const struct extent *x)
 {
 	const struct extent first = {.length = 1, .blob = x->blob, .blob_offset = x->blob_offset};
 	_Atomic uint64_t holder = 0;
@@ -652,17 +661,7 @@ static int probe_holders(struct volume *v, const struct extent *x, bool errors_a
 
 	return read_local(v, &first, &byte, NULL) == PEER_OK
 		       ? 0
-		       : read_from_holders(v, &holder, &first, &first, &byte, errors_are_final);
-}
-
-int replicas_probe(struct volume *v, const struct extent *x)
-{
-	return probe_holders(v, x, false);
-}
-
-int replicas_probe_readable(struct volume *v, const struct extent *x)
-{
-	return probe_holders(v, x, true);
+		       : read_from_holders(v, &holder, &first, &first, &byte);
 }
 
 uint64_t replicas_find_maker(struct volume *v, const NsInode *n)
@@ -687,7 +686,7 @@ int replicas_probe_evictable(struct volume *v, _Atomic uint64_t *holder, const s
 	if (read_local(v, &first, into, NULL) == PEER_OK ||
 	    read_from_last_holder(v, holder, &first, &first, into))
 		return 0;
-	while ((r = read_from_holders(v, holder, &first, &first, into, false)) == -EHOSTUNREACH &&
+	while ((r = read_from_holders(v, holder, &first, &first, into)) == -EHOSTUNREACH &&
 	       wait_next(&w) == 0)
 		;
 	return r;
@@ -701,12 +700,10 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 	if (read_local(v, x, buffer, NULL) == PEER_OK || read_from_last_holder(v, holder, x, whole, buffer))
 		return 0;
 	for (;;) {
-		/* An upload waits for a disk that fails, since it may give the file up. A program is told. */
-		bool is_final = volume_current_waiter() && !volume_evicts(v) &&
-				clock_mono_ns() - w.began_ns > 2 * NS_PER_S;
-		int r = read_from_holders(v, holder, x, whole, buffer, is_final);
+		int r = read_from_holders(v, holder, x, whole, buffer);
 
-		if (r == -ENODATA && is_final)
+		if (r == -EUCLEAN && volume_current_waiter() && !volume_evicts(v) &&
+		    clock_mono_ns() - w.began_ns > 2 * NS_PER_S)
 			return volume_fail(v, "cannot read staged data",
 					   "no node that has it can read it; see larder lost");
 		/* Even "no copy" can be wrong for a moment, while the blob moves or a node joins. */
@@ -716,7 +713,7 @@ int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct exten
 		else if (r != -ENODATA && volume_current_waiter())
 			patience_ns = MAX(patience_ns, v->all->config.masters_wait_ns);
 		w.deadline_ns = w.began_ns + patience_ns;
-		if ((r != -EHOSTUNREACH && r != -EHOSTDOWN && r != -ENODATA) || wait_next(&w) != 0)
+		if (!replicas_lack_data(r) || wait_next(&w) != 0)
 			return r;
 	}
 }

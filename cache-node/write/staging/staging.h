@@ -176,18 +176,26 @@ struct absence {
 /* It may ask the masters. */
 struct absence replicas_absence(struct volume *v, const NsBlob *blob);
 /* Reads from this node's copy or another's, first from the node with the id *@holder, which it updates. -ESTALE: no file
- * has the blob any more. -ENODATA: its holders lack it, or are gone. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder
- * does not answer, or the blob has just moved to another. -EREMOTE: it has moved to a temporary object. A mount waits for a
- * holder as it does for the masters.
+ * has the blob any more. -ENODATA: each holder is gone, or has read all its disks and lacks it. -EUCLEAN: the same, except that
+ * one has a damaged copy or a disk that gives errors. -EHOSTDOWN: one is away. -EHOSTUNREACH: a live holder does not answer, or
+ * the blob has just moved to another. -EREMOTE: it has moved to a temporary object. A mount waits for a holder as it does for
+ * the masters.
  * @x is a part of the file's extent @whole, whose sending many readers may share. */
 MUST_CHECK int replicas_read(struct volume *v, _Atomic uint64_t *holder, const struct extent *x,
 			     const struct extent *whole, uint8_t *buffer);
 /* The same for one byte of @x, without retrying. */
 MUST_CHECK int replicas_probe(struct volume *v, const struct extent *x);
-/* The same, but a holder that reports an error of its disk counts as lacking the blob. */
-MUST_CHECK int replicas_probe_readable(struct volume *v, const struct extent *x);
+
+/* Whether such a @result says that no node can give the data now. Only -ENODATA shows that none has it. */
+static inline bool replicas_lack_data(int result)
+{
+	return result == -ENODATA || result == -EUCLEAN || result == -EHOSTDOWN || result == -EHOSTUNREACH;
+}
+
+/* Answers a peer's request to read or to copy a blob. */
 enum peer_result replicas_serve(struct volume *v, const struct peer_request *q, uint8_t *out,
 				uint32_t *checksums);
+/* NULL unless that node is running. Borrowed from @members. */
 const Larder__V1__ClusterNode *member_named(const struct peer_members *members, const char *name);
 
 /* The id of the other node that has the newest data of the evictable file @n; else 0. */

@@ -204,14 +204,18 @@ static int put_link(struct upload *u)
 	return 0;
 }
 
-/* If the store does not say which request has written @stored, none of them counts as late. */
-static void find_repeats(struct upload *u, const struct source_object *stored)
+/* Asks which request has written @stored. If that fails, so does the attempt, and the check before the next one asks again. */
+static int find_repeats(struct upload *u, const struct source_object *stored)
 {
 	struct source_object found;
 
-	if (ns_format_has(u->volume->format, NS_LATE_UPLOADS) &&
-	    source_head(&u->writer, u->key, &found, nullptr) == 0 && tag_is_of_call(found.tag, stored->tag))
+	if (!ns_format_has(u->volume->format, NS_LATE_UPLOADS))
+		return 0;
+	int r = source_head(&u->writer, u->key, &found, &u->err);
+
+	if (!r && tag_is_of_call(found.tag, stored->tag))
 		report_repeats(u, &found);
+	return !r || r == -ENOENT ? 0 : err_wrap(&u->err, -EIO, "cannot check a repeated upload");
 }
 
 static int send_file(struct upload *u)
@@ -245,10 +249,10 @@ static int send_file(struct upload *u)
 	if (n->size <= SOURCE_PART_BYTES && source_count_repeats() == repeats)
 		u->uploaded.upload_ns = store_upload_ns(u->volume, u->change->path, u->restored_ns, tag);
 	else if (n->size <= SOURCE_PART_BYTES)
-		find_repeats(u, &stored);
+		r = find_repeats(u, &stored);
 	if (!u->content->sent_old_rights)
 		report_attributes(u, n);
-	return 0;
+	return r;
 }
 
 /* The file was renamed after the claim, or its content is newer than what the namespace has let go ahead. */
@@ -686,6 +690,7 @@ struct holder_search {
 	struct volume *volume;
 	struct absence found;
 	struct blob_id missing;
+	int probed; /* the result for that blob */
 };
 
 static int note_absence(void *search, struct blob_id id, const NsBlob *record, UNUSED const NsTotals *totals)
@@ -693,34 +698,30 @@ static int note_absence(void *search, struct blob_id id, const NsBlob *record, U
 	struct holder_search *s = search;
 	const struct absence a = record ? replicas_absence(s->volume, record) : s->found;
 
-	if ((a.state > s->found.state || !s->missing.lease) &&
-	    spilled_or_staged_probe(s->volume, &(struct extent){.blob = id}) != 0) {
-		s->found = a;
-		s->missing = id;
-	}
+	if (a.state <= s->found.state && s->missing.lease)
+		return 0;
+	int r = spilled_or_staged_probe(s->volume, &(struct extent){.blob = id});
+
+	if (r)
+		*s = (struct holder_search){s->volume, a, id, r};
 	return 0;
 }
 
-/* Why some data of the file cannot be read. */
+/* Why some data of the file cannot be read. Unless the holders confirm that they lack it, it counts as away. */
 static struct absence find_absence(struct upload *u)
 {
 	const struct extents *e = u->content ? &u->content->extents : &(struct extents){0};
 	CLEANUP(mem_free) void *ids = mem_calloc(e->count + 1, sizeof(struct blob_id));
 	struct holder_search s = {.volume = u->volume};
 
-	if (!ids || blobs_locate(u->volume, ids, extents_blobs(e, ids), note_absence, &s) != 0)
+	if (!ids || blobs_locate(u->volume, ids, extents_blobs(e, ids), note_absence, &s) != 0 ||
+	    (s.probed != -ENODATA && s.found.state != HOLDER_AWAY))
 		s.found = (struct absence){.state = HOLDER_AWAY};
 	u->missing = (NsBlob){NS_INIT(blob), .lease = s.missing.lease, .sequence = s.missing.sequence};
 	return s.found;
 }
 
-/* The masters give up a file from a backup whose data is gone, which a disk that only fails to read it does not show. */
-static bool may_have_restored_data(const struct upload *u)
-{
-	return u->change->since_ns < u->restored_ns && u->missing.lease &&
-	       blob_exists(volume_blobs(u->volume), (struct blob_id){u->missing.lease, u->missing.sequence});
-}
-
+/* The masters wait for data that is LOST. After HOLDERS_GONE or a refusal with ENODATA, they may give its file up. */
 static void describe_absence(struct upload *u, int result, NsRequest *q)
 {
 	const struct absence a = find_absence(u);
@@ -737,9 +738,11 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 	} else if (result == -ENODATA && a.state == HOLDERS_GONE) {
 		q->outcome = NS_OUTCOME(HOLDERS_GONE);
 		q->time_ns = a.gone_for_ns;
-	} else if (result == -ENODATA && may_have_restored_data(u)) {
-		q->outcome = NS_OUTCOME(FAILED);
-		q->n_blobs = 0;
+	} else if (result == -EUCLEAN) {
+		q->error = EIO;
+		(void)err_set(&u->err, result,
+			      "its staged data is damaged, or on a failing disk; repair that disk, "
+			      "write the file again, or run larder pending --discard");
 	} else if (result == -ENODATA && a.state == HOLDER_PRESENT) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = ENODATA;
@@ -750,7 +753,7 @@ static void describe_failure(struct upload *u, int result, NsRequest *q)
 {
 	q->outcome = NS_OUTCOME(FAILED);
 	q->error = err_to_errno(result);
-	if (result == -ENODATA || result == -EHOSTDOWN) {
+	if (result == -ENODATA || result == -EUCLEAN || result == -EHOSTDOWN) {
 		describe_absence(u, result, q);
 	} else if (source_is_refusal(result)) {
 		q->outcome = NS_OUTCOME(REFUSED);
@@ -769,7 +772,7 @@ static int describe_conflict(struct upload *u, NsRequest *q)
 	if (!n->size && u->found_own_object)
 		q->error = EALREADY;
 	int r = content_probe_restored(u->content);
-	if (r == -EHOSTUNREACH || r == -EHOSTDOWN)
+	if (r != -ENODATA && replicas_lack_data(r))
 		return err_set(&u->err, r, "no node with its staged data is reachable");
 	if (r != -ENODATA)
 		return 0;
