@@ -48,6 +48,7 @@ mutant progress-deletions-delay-for-ever 'deletions_delay*' common/namespace/cha
 mutant progress-temporary-files-delay 'temporary_files*' common/namespace/changes/markers.c 's/if (!c->object || !txn_has(t, NS_DELAYED/if (!txn_has(t, NS_DELAYED/'
 mutant progress-deletion-costs-any-cut 'deleting_a*' common/namespace/changes/cuts.c 's/!scope_get(t, scope_path(c))->sealed_cost;/true;/'
 mutant progress-late-upload-ends-round 'replaced_dir*' common/namespace/changes/marker_table.c 's/return c->stored_as_of_ns /return false /'
+mutant progress-database-costs-the-cut 'a_database*' common/namespace/changes/cuts.c 's/is_unneeded |= how == MODIFY_CLOSE &&/& false \&\&/'
 mutant progress-no-markers 'the_bucket*' common/namespace/changes/markers.c 's/if (strlen(path) <= t->q->path_max/if (false/'
 mutant progress-no-rounds 'replaced*' common/namespace/changes/plan.c 's/marker_begin_round(t, c);//'
 mutant progress-no-scopes 'a_stuck*' common/namespace/changes/scopes.c 's/if (policy_is_scope(/if (false \&\& policy_is_scope(/'
@@ -138,8 +139,10 @@ mutant database-sealed-in-a-transaction 'a_flush*' common/namespace/changes/cuts
 mutant database-names-nothing 'a_flush*' $joint 's/if (!is_earlier)/if (!is_earlier \&\& false)/'
 mutant database-names-its-own-moment 'a_flush*' $joint 's/if (!is_earlier)/if (!is_earlier || true)/'
 mutant database-log-emptied-first 'a_flush*' $joint 's/n && n->size ? 0/n ? 0/'
+mutant database-changes-unchecked 'a_flush*' cache-node/write/mirror/databases.c 's/r = check_log_of(v, n, \*suffix);/r = check_log_of(v, n, *suffix) * 0;/'
 
 simulation=$build/cache-node/write/kills_test.o
+mutant kept-failed-check-forgets-repeats 'a_late*' cache-node/write/upload/upload.c 's/r = find_repeats(u, &stored);/(void)!find_repeats(u, \&stored);/'
 mutant kept-sync-counts-as-close 'a_fragment*' common/namespace/sharing/commit.c 's/ && (t->q->error || t->q->closed))/)/'
 mutant kept-fragment-is-renamed-over 'a_fragment*' common/namespace/tree/rename.c 's/if (kept_file_outranks(/if (false \&\& kept_file_outranks(/'
 mutant kept-without-a-name 'a_fragment*' common/namespace/undo/rollback.c 's/ && !kept_file_name(t, c->path))/ \&\& false)/'
@@ -178,6 +181,8 @@ simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps
 mutant fleet-full-peer-blocks 'a_checkpoint*' cache-node/write/file/placement.c 's/(r != -ENOSPC || can_wait_for_upload(v))/r != -ENOSPC/'
 mutant fleet-upload-stays 'a_sick*' cache-node/write/upload/failover.c 's/asked < ASKED_MAX/false/'
 mutant fleet-copy-waits 'a_sick*' cache-node/write/staging/replicas.c 's/return s->skips_slow ? copy_if/return false ? copy_if/'
+mutant fleet-read-error-is-absence 'a_read_error*' $staging/replicas.c 's/PEER_FAILED : PEER_UNREADABLE;/PEER_FAILED : PEER_MISS;/'
+mutant fleet-unopened-disk-is-empty 'a_read_error*' $staging/replicas.c 's/r || v->staging->blobs.has_unopened_place/r/'
 mutant fleet-version-dropped 'a_full*' $rewrites 's/^\tbase_create(t, name, name, since_ns);//'
 
 simulation=$build/cache-node/write/scale_test.o

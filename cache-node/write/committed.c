@@ -55,6 +55,8 @@ int committed_open(struct volume *v, const NsInode *n, struct committed_file **r
 		return r;
 	if (!has_same_content(n, c->reply->inode))
 		return -ESTALE;
+	if ((r = mirror_check_log(v, c->reply->inode)) != 0)
+		return r;
 	struct committed_file *f = *ret = mem_calloc(1, sizeof *f);
 	if (!f)
 		return -ENOMEM;

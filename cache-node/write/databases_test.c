@@ -84,12 +84,67 @@ static void copy_object(const struct object *o, size_t number)
 		store_set(key.s, o->text, o->tag, true);
 }
 
+static int touch(const char *path)
+{
+	NsInode n;
+	int r = find(enter(1), path, &n);
+
+	return r ? r
+		 : volume_set_attributes(enter(1), nullptr, n.id,
+					 &(NsInode){NS_INIT(inode), .uid = 1000, .mtime = 1},
+					 NS_ATTR(UID) | NS_ATTR(MTIME));
+}
+
+/* One of the calls that would give an object of the pair in @dir a new tag. */
+static int change_pair(const char *dir, const char *log)
+{
+	const struct text file = below(2) ? text_of("%s/db", dir) : text_of("%s", log);
+	CLEANUP(ns_reply_free) NsReply *reply = nullptr;
+	struct volume_file *f = nullptr;
+	NsInode n;
+
+	switch (below(5)) {
+	case 0:
+		return touch(file.s);
+	case 1:
+		return rename_path(enter(1), file.s, text_of("%s.old", file.s).s);
+	case 2:
+		return rename_path(enter(1), dir, text_of("%s.old", dir).s);
+	case 3:
+		must(find(enter(1), file.s, &n));
+		return volume_link(enter(1), nullptr, n.id, NS_ROOT, text_of("link-%" PRIx64, n.id).s,
+				   &reply);
+	default:
+		break;
+	}
+	int r = open_path(enter(1), file.s, true, &f);
+
+	if (!r)
+		volume_close(f, true);
+	return r;
+}
+
+static void overwrite_refused_log(const char *path)
+{
+	struct volume_file *f = nullptr;
+	NsInode n;
+
+	must(find(enter(1), path, &n));
+	must(volume_open_to_empty(enter(1), n.id, &f));
+	must(volume_truncate(f, nullptr, 0, false));
+	must(append(f, "restored"));
+	must(volume_sync_closed(f));
+	volume_close(f, true);
+	require_reads(1, path, "restored");
+}
+
 /* A copy of the bucket that keeps the tags is as foreign as the bucket of a lost cluster. As SQLite does, it opens no empty log. */
 static void open_remains(void)
 {
 	size_t count = MIN(db.moments, LENGTH(db.remains));
 	struct text read;
 
+	world_store_metadata();
 	for (size_t i = 0; i < count; i++) {
 		copy_object(&db.remains[i].pages, i);
 		copy_object(&db.remains[i].log, i);
@@ -98,11 +153,18 @@ static void open_remains(void)
 	for (size_t i = 0; i < count; i++) {
 		const struct remains *r = &db.remains[i];
 		const struct text log = text_of("copies/%zu/%s", i, db.log_path + strlen("app/"));
+		const struct text dir = text_of("copies/%zu", i);
+		int changed = r->is_at_rest || i % 4 ? -EIO : change_pair(dir.s, log.s);
 		int result = *r->log.text ? read_file(enter(1), log.s, &read) : 0;
 
+		require(changed == -EIO, "a change of the pair in %s gives: %s", dir.s, err_text(changed));
 		require(result == (r->is_at_rest ? 0 : -EIO), "%s, with the state %d after a flush of %d: %s",
 			log.s, state_of(&r->pages, &r->log), r->flushed,
 			result ? err_text(result) : "it opens");
+		if (i % 16 == 0 && r->is_at_rest && *r->log.text)
+			must(change_pair(dir.s, log.s));
+		else if (i % 16 == 0 && result)
+			overwrite_refused_log(log.s);
 	}
 }
 

@@ -67,6 +67,8 @@ int volume_link(struct volume *v, struct volume_once *once, uint64_t inode, uint
 		return r;
 	if (!S_ISREG(source->inode->mode))
 		return volume_change(v, once, q, ret);
+	if ((r = mirror_check_pair(v, source->inode)) != 0)
+		return r;
 	CLEANUP(file_put) struct volume_file *f = file_get(v, inode, true);
 	if (!f)
 		return -ENOMEM;

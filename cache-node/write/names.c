@@ -106,10 +106,22 @@ static int rename_in_steps(struct volume *v, struct volume_once *once, NsRequest
 	return r;
 }
 
+/* And not a temporary file. */
+static bool renames_path(const NsRequest *q)
+{
+	return q->op == NS_OP(RENAME) && q->path && *q->path;
+}
+
+/* The files of a directory that is renamed here are copied one by one. */
 static int send_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
-	int r = volume_call(v, once, q, ret);
+	int r = renames_path(&q) && !q.prefixes
+			? mirror_check_pairs_at(v, (struct volume_name){q.inode, q.path}, true)
+			: 0;
 
+	if (r)
+		return r;
+	r = volume_call(v, once, q, ret);
 	return r == -EXDEV && q.op == NS_OP(RENAME) ? rename_in_steps(v, once, q, ret) : r;
 }
 
@@ -135,6 +147,13 @@ static uint64_t seen_source(struct volume *v, const NsRequest *q)
 		       : 0;
 }
 
+static int check_database(struct volume *v, const NsRequest *q)
+{
+	if (q->op == NS_OP(SETATTR) || q->op == NS_OP(XATTR))
+		return mirror_check_pairs_at(v, (struct volume_name){q->inode, ""}, false);
+	return renames_path(q) ? mirror_check_pairs_at(v, (struct volume_name){q->inode, q->path}, false) : 0;
+}
+
 int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsReply **ret)
 {
 	bool removes = q.op == NS_OP(REMOVE) || q.op == NS_OP(RENAME);
@@ -150,6 +169,8 @@ int volume_change(struct volume *v, struct volume_once *once, NsRequest q, NsRep
 	if (q.op == NS_OP(RENAME) && v->half_moved && q.to_inode == v->half_moved &&
 	    clock_mono_ns() - v->half_moved_ns < NS_PER_S)
 		return -EACCES;
+	if (!r)
+		r = check_database(v, &q);
 	if (!r && q.op == NS_OP(SETATTR) && q.mask != NS_ATTR(HEADERS))
 		r = file_publish_if_open(
 			v, q.inode); /* a later commit would overwrite the time that is being set */

@@ -285,6 +285,8 @@ MUST_CHECK int volume_open_unlinked(struct volume *v, uint64_t inode, bool write
 
 /* The same, for a reader that has none of the file's bytes yet. */
 MUST_CHECK int volume_open_to_read(struct volume *v, uint64_t inode, struct volume_file **ret);
+/* The same, for a writer that truncates the file at once, and so may open one whose content is refused. */
+MUST_CHECK int volume_open_to_empty(struct volume *v, uint64_t inode, struct volume_file **ret);
 /* Makes a file that was created or adopted behave so too. */
 void volume_file_share(struct volume_file *f);
 

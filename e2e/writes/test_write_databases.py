@@ -136,7 +136,7 @@ def test_a_new_cluster_has_a_sound_database_or_an_error(instance, store_name, en
 
 
 @pytest.mark.long
-def test_the_previous_copy_of_a_mismatched_pair_is_refused_too(instance, origin):
+def test_a_mismatched_pair_stays_refused_until_it_is_replaced(instance, origin):
     def refuse_log_in_new_cluster():
         crash(instance)
         for folder in instance.state, instance.tier / "larder":
@@ -158,6 +158,12 @@ def test_the_previous_copy_of_a_mismatched_pair_is_refused_too(instance, origin)
             instance.cli("flush", "data", check=1)
         assert (origin.root / "bucket/app/db-wal").read_bytes() == b"new"
         refuse_log_in_new_cluster()
+    for change in (lambda: os.chown(app / "db", 1000, 1000), lambda: (app / "db-wal").chmod(0o600), (app / "db").touch,
+                   lambda: os.setxattr(app / "db", "user.a", b"1"), lambda: os.link(app / "db", app / "link"),
+                   lambda: (app / "db").rename(app / "other"), lambda: app.rename(instance.mount / "other"),
+                   lambda: open(app / "db", "r+b"), (app / "db-wal").read_bytes):
+        with pytest.raises(OSError, match="Input/output error"):
+            change()
     origin.fault(match="PUT bucket/app/db", status=403, code="AccessDenied")
     shutil.rmtree(app)
     app.mkdir()
@@ -166,6 +172,9 @@ def test_the_previous_copy_of_a_mismatched_pair_is_refused_too(instance, origin)
     instance.cli("flush", "data", check=1)
     assert (origin.root / "bucket/.larder-previous-app/db-wal").read_bytes() == b"new"
     refuse_log_in_new_cluster()
+    for name in "db-wal", "db":
+        (app / name).write_bytes(b"restored")
+        assert (app / name).read_bytes() == b"restored"
 
 
 @pytest.mark.parametrize("arrives", ["restored", "late"])

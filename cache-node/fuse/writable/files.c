@@ -146,7 +146,9 @@ int rw_open(struct rw_request *r)
 	if (r->in.nodeid & RW_PASSTHROUGH_BIT)
 		return rw_open_passthrough(r, write);
 	int result = !write ? 0 : r->session->writable ? rw_admit_writer(r) : -EROFS;
-	if (!result)
+	if (!result && in->flags & O_TRUNC)
+		result = volume_open_to_empty(r->session->volume, r->inode, &file);
+	else if (!result)
 		result = write || may_read_pages(r)
 				 ? volume_open_unlinked(r->session->volume, r->inode, write, &file)
 				 : volume_open_to_read(r->session->volume, r->inode, &file);

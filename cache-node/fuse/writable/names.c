@@ -138,7 +138,8 @@ static int set_size(struct rw_request *r, const struct fuse_setattr_in *in)
 {
 	struct volume_file *file = NULL;
 
-	int result = volume_open_unlinked(r->session->volume, r->inode, true, &file);
+	int result = in->size ? volume_open_unlinked(r->session->volume, r->inode, true, &file)
+			      : volume_open_to_empty(r->session->volume, r->inode, &file);
 	if (result)
 		return result;
 	struct rw_open *by = in->valid & FATTR_FH ? rw_handle_get(r->session, in->fh) : NULL;

@@ -336,7 +336,7 @@ static int open_adopted(struct volume_file *f, bool takes_lease)
 	return file_is_loaded(f) ? file_revalidate(f) : file_load(f);
 }
 
-enum { OPEN_SHARED = 1, OPEN_UNLINKED = 2, OPEN_TO_READ = 4 };
+enum { OPEN_SHARED = 1, OPEN_UNLINKED = 2, OPEN_TO_READ = 4, OPEN_TO_EMPTY = 8 };
 
 /* The survey for a file that has lost its name since the caller's lookup may have passed this node already. */
 static int check_name(struct volume_file *f, unsigned flags)
@@ -355,11 +355,11 @@ static int check_name(struct volume_file *f, unsigned flags)
 	return r ? r : file_refresh(f);
 }
 
-static int check_log(struct volume_file *f)
+static int check_database(struct volume_file *f, bool write)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return mirror_check_log(file_volume(f), c->reply->inode);
+	return (write ? mirror_check_pair : mirror_check_log)(file_volume(f), c->reply->inode);
 }
 
 /* A failure ends with the last close of the earlier writers, which may be under way. */
@@ -429,8 +429,8 @@ static int open_file(struct volume *v, uint64_t inode, bool write, unsigned flag
 		r = volume_evicts(v) ? file_require_whole(f, flags & OPEN_TO_READ) : await_restored(f, write);
 	if (!r)
 		r = write && stays_failed(f) ? -EIO : check_name(f, flags);
-	if (!r)
-		r = check_log(f);
+	if (!r && !(flags & OPEN_TO_EMPTY))
+		r = check_database(f, write);
 	if (r == -ESTALE)
 		forget_cached_inode(v, inode);
 	if (!r && !write && volume_evicts(v))
@@ -460,6 +460,11 @@ int volume_open_to_read(struct volume *v, uint64_t inode, struct volume_file **r
 int volume_open_unlinked(struct volume *v, uint64_t inode, bool write, struct volume_file **ret)
 {
 	return open_file(v, inode, write, OPEN_SHARED | OPEN_UNLINKED, ret);
+}
+
+int volume_open_to_empty(struct volume *v, uint64_t inode, struct volume_file **ret)
+{
+	return open_file(v, inode, true, OPEN_SHARED | OPEN_UNLINKED | OPEN_TO_EMPTY, ret);
 }
 
 static int open_created(struct volume *v, const NsReply *created, struct volume_file **ret)

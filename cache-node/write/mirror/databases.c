@@ -2,7 +2,7 @@
  * Refuses a log from the store that does not match its database there (docs/design/upload-order.md#databases).
  *
  * Whichever of the two is uploaded first names the other's outdated object in its tag. SQLite and DuckDB open a log that has data
- * before they use the database, so no other file needs a check.
+ * before they use the database, so reading no other file needs a check. A change of either does, since its upload gets a new tag.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -117,6 +117,12 @@ static int compare(struct volume *v, const NsInode *log_file, const NsInode *dat
 	return 0;
 }
 
+static bool is_absent(int looked_up)
+{
+	return looked_up == -ENOENT || looked_up == -ENOTDIR || looked_up == -EISDIR ||
+	       looked_up == -EINVAL || looked_up == -ENAMETOOLONG || looked_up == -ESTALE;
+}
+
 static bool is_stored_data(const NsInode *n)
 {
 	return S_ISREG(n->mode) && n->whole && n->object && n->size;
@@ -134,9 +140,59 @@ int mirror_check_log(struct volume *v, const NsInode *n)
 	int r = mirror_lookup(v, nullptr, n->parent, name, &found);
 
 	if (r)
-		return r == -ENOENT || r == -EINVAL ? 0 : r;
+		return is_absent(r) ? 0 : r;
 	/* What this cluster has uploaded itself is what its files had. */
 	return is_stored_data(found->inode) && (n->imported_bytes || found->inode->imported_bytes)
 		       ? compare(v, n, found->inode)
 		       : 0;
+}
+
+static int check_log_of(struct volume *v, const NsInode *database, const char *suffix)
+{
+	CLEANUP(ns_reply_free) NsReply *log = nullptr;
+	char name[NS_NAME_MAX + 1];
+
+	if ((size_t)snprintf(name, sizeof name, "%s%s", database->name, suffix) >= sizeof name)
+		return 0;
+	int r = mirror_lookup(v, nullptr, database->parent, name, &log);
+
+	if (r)
+		return is_absent(r) ? 0 : r;
+	return is_stored_data(log->inode) ? compare(v, log->inode, database) : 0;
+}
+
+int mirror_check_pair(struct volume *v, const NsInode *n)
+{
+	int r = 0;
+
+	if (path_database_log_suffix(n->name))
+		return mirror_check_log(v, n);
+	if (!n->imported_bytes || !is_stored_data(n))
+		return 0;
+	for (const char *const *suffix = database_log_suffixes; !r && *suffix; suffix++)
+		r = check_log_of(v, n, *suffix);
+	return r;
+}
+
+/* An import has replaced a log that gives -ESTALE, which the walk would take for a removed directory. */
+static int check_listed_log(void *volume, UNUSED const char *prefix, const NsInode *n)
+{
+	int r = mirror_check_log(volume, n);
+
+	return r == -ESTALE ? -EIO : r;
+}
+
+int mirror_check_pairs_at(struct volume *v, struct volume_name name, bool descends)
+{
+	CLEANUP(ns_reply_free) NsReply *found = nullptr;
+
+	if (!volume_spec(v)->source_count)
+		return 0;
+	int r = mirror_lookup(v, nullptr, name.dir, name.path, &found);
+
+	if (r)
+		return is_absent(r) ? 0 : r;
+	if (!S_ISDIR(found->inode->mode))
+		return mirror_check_pair(v, found->inode);
+	return descends ? each_imported_file(v, found->inode, check_listed_log, v) : 0;
 }

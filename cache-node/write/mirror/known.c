@@ -32,7 +32,8 @@ int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(void *ctx, con
 struct file_walk {
 	known_file_fn *visit; /* NULL: each directory is imported instead */
 	void *ctx;
-	const char *prefix; /* of the directory that is being listed */
+	struct volume *importer; /* only for each_imported_file() */
+	const char *prefix;      /* of the directory that is being listed */
 	struct unlisted {
 		uint64_t id;
 		char *prefix; /* owned */
@@ -54,13 +55,42 @@ static int push(struct file_walk *w, uint64_t id, char *prefix)
 	return 0;
 }
 
+static int push_directory(struct file_walk *w, const NsInode *dir)
+{
+	if (w->importer && dir->listed_ns && !dir->cached_ns)
+		return 0;
+	int r = w->importer && !dir->listed_ns ? volume_import(w->importer, dir->id, true) : 0;
+
+	if (r)
+		return r == -ENOENT || r == -ESTALE ? 0 : r;
+	return push(w, dir->id, mem_printf("%s%s/", w->prefix, dir->name));
+}
+
 static int visit_entry(void *walk, const NsInode *n)
 {
 	struct file_walk *w = walk;
 
 	if (S_ISDIR(n->mode))
-		return push(w, n->id, mem_printf("%s%s/", w->prefix, n->name));
+		return push_directory(w, n);
 	return S_ISREG(n->mode) && w->visit ? w->visit(w->ctx, w->prefix, n) : 0;
+}
+
+static int walk_stack(struct volume *v, struct file_walk *w)
+{
+	int r = 0;
+
+	while (w->count) {
+		const struct unlisted next = w->stack[--w->count];
+
+		w->prefix = next.prefix;
+		r = r || w->visit ? r : volume_import(v, next.id, false);
+		r = r ? r : each_known_entry(v, next.id, visit_entry, w);
+		if (r == -ENOENT || r == -ESTALE) /* it was removed meanwhile */
+			r = 0;
+		(void)mem_free(next.prefix);
+	}
+	(void)mem_free(w->stack);
+	return r;
 }
 
 int mirror_each_file(struct volume *v, uint64_t dir, known_file_fn *visit, void *ctx)
@@ -68,18 +98,15 @@ int mirror_each_file(struct volume *v, uint64_t dir, known_file_fn *visit, void 
 	struct file_walk w = {.visit = visit, .ctx = ctx};
 	int r = push(&w, dir, mem_strdup(""));
 
-	while (w.count) {
-		const struct unlisted next = w.stack[--w.count];
+	return r ? r : walk_stack(v, &w);
+}
 
-		w.prefix = next.prefix;
-		r = r || visit ? r : volume_import(v, next.id, false);
-		r = r ? r : each_known_entry(v, next.id, visit_entry, &w);
-		if (r == -ENOENT || r == -ESTALE) /* it was removed meanwhile */
-			r = 0;
-		(void)mem_free(next.prefix);
-	}
-	(void)mem_free(w.stack);
-	return r;
+int each_imported_file(struct volume *v, const NsInode *dir, known_file_fn *visit, void *ctx)
+{
+	struct file_walk w = {.visit = visit, .ctx = ctx, .importer = v, .prefix = ""};
+	int r = push_directory(&w, dir);
+
+	return r ? r : walk_stack(v, &w);
 }
 
 int mirror_import_tree(struct volume *v, const char *path)

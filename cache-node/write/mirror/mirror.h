@@ -17,6 +17,12 @@
 /* -EIO if @n is the log of a database, and the store has them from different moments. -ESTALE: look its name up again. */
 [[nodiscard]] int mirror_check_log(struct volume *v, const NsInode *n);
 
+/* The same if @n is either of the two. Call it before a change of @n, whose upload would replace the evidence. */
+[[nodiscard]] int mirror_check_pair(struct volume *v, const NsInode *n);
+
+/* The same for what is at @name, if anything. With @descends, for all that is below it. */
+[[nodiscard]] int mirror_check_pairs_at(struct volume *v, struct volume_name name, bool descends);
+
 #define TAG_OUTDATES_ANY 0u /* in place of the id of an object, for a copy of such a log */
 
 /* 1 if @key is a log that does not match the database beside it, else 0 or -errno. */

@@ -126,6 +126,9 @@ bool revalidate_covered(struct volume *v, struct flat_listing *keys, int64_t clo
 MUST_CHECK int each_known_entry(struct volume *v, uint64_t dir, int (*visit)(void *ctx, const NsInode *n),
 				void *ctx);
 
+/* As mirror_each_file(), but imports the directories that have never been listed, and skips those without imported entries. */
+[[nodiscard]] int each_imported_file(struct volume *v, const NsInode *dir, known_file_fn *visit, void *ctx);
+
 /* ---- rights.c ---- */
 
 /* The entry of a DESCRIBE request for @inode. */

@@ -348,7 +348,7 @@ int volume_copy_onto_itself(struct volume *v, const struct direct_request *q, co
 		return -ECANCELED;
 	int r = file_publish_if_open(
 		v, ns_file_id(seen)); /* @seen shows this node's uncommitted mode and owner */
-	if (r)
+	if (r || (r = mirror_check_pair(v, seen)) != 0)
 		return r;
 	if (!store_decides && !ns_is_stored_at(seen, q->key))
 		return copy_with_upload(v, q, &expected, ret);
