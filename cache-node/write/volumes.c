@@ -47,7 +47,7 @@ static const struct volume_hooks hooks = {
 	.describe = rights_describe_directory,
 	.needs_blob = warm_needs_blob,
 	.note_write = stream_note_write,
-	.free_stream = stream_free,
+	.close_stream = stream_close,
 	.await_metadata = shortage_await_metadata,
 	.open_volume = volumes_get,
 };

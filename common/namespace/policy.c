@@ -202,14 +202,17 @@ bool policy_is_scope(struct txn *t, const char *path, size_t len)
 	return matches(t, policy_of(t)->scopes, t->q->scopes, t->q->n_scopes, path, len);
 }
 
-bool policy_is_temporary(struct txn *t, const char *path)
+bool ns_is_temporary_name(const NsPolicy *p, const char *path)
 {
-	const NsPolicy *p = policy_of(t);
-
 	for (size_t i = 0; i < p->n_temporary_parts; i++)
 		if (strstr(path, p->temporary_parts[i]))
 			return true;
 	return has_suffix(p->temporary_suffixes, p->n_temporary_suffixes, path);
+}
+
+bool policy_is_temporary(struct txn *t, const char *path)
+{
+	return ns_is_temporary_name(policy_of(t), path);
 }
 
 bool request_follows_markers(const struct txn *t)

@@ -31,6 +31,7 @@ bool policy_is_commit_directory(struct txn *t, const char *path, size_t len);
 bool policy_is_scope(struct txn *t, const char *path, size_t len);
 
 /* Whether programs use such a name for a file that they are about to rename. */
+bool ns_is_temporary_name(const NsPolicy *p, const char *path);
 bool policy_is_temporary(struct txn *t, const char *path);
 
 /* Whether the request comes from an S3 client, and the store's directories are only prefixes and markers. */

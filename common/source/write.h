@@ -317,6 +317,9 @@ MUST_CHECK int source_upload_begin(const struct source_writer *w, const char *ke
 MUST_CHECK int source_upload_part(struct source_upload *u, uint32_t index, uint64_t offset,
 				  const struct source_body *body, struct err *err);
 
+/* Later calls use @w, which is of the same source. No part may be in flight. */
+void source_upload_set_writer(struct source_upload *u, const struct source_writer *w);
+
 /* Makes the object of the first @count parts (at least one); -EINVAL unless they were sent and are contiguous. No part may be in
  * flight. May be called again after a failure. */
 MUST_CHECK int source_upload_complete(struct source_upload *u, uint32_t count,

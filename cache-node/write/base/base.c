@@ -27,7 +27,8 @@ int base_open(struct volume *v)
 	blocking_pool_init(&v->tasks, upload_scale(1, 16, 64), fallback);
 	blocking_pool_init(&v->blob_syncs, upload_scale(1, 8, 32), fallback);
 	blocking_pool_init(&v->heads, 96, fallback);
-	blocking_pool_init(&v->parts, STREAMED_PARTS_MIN, fallback);
+	blocking_pool_init(&v->probes, 16, fallback);
+	blocking_pool_init(&v->streams, STREAMED_PARTS_MIN, fallback);
 	blocking_pool_init(&v->transfers, upload_scale(4, 64, 256), fallback);
 	blocking_pool_init(&v->sender, 1, fallback);
 	if (!b)
@@ -44,8 +45,9 @@ int base_open(struct volume *v)
 
 void base_drain(struct volume *v)
 {
-	struct blocking_pool *pools[] = {&v->watcher,    &v->refreshes, &v->jobs,  &v->uploads,   &v->tasks,
-					 &v->blob_syncs, &v->heads,     &v->parts, &v->transfers, &v->sender};
+	struct blocking_pool *pools[] = {&v->watcher, &v->refreshes,  &v->jobs,  &v->uploads,
+					 &v->tasks,   &v->blob_syncs, &v->heads, &v->probes,
+					 &v->streams, &v->transfers,  &v->sender};
 
 	for (size_t i = 0; i < LENGTH(pools); i++)
 		blocking_pool_done(pools[i]);

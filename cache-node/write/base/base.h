@@ -27,6 +27,7 @@
 #define UPLOADS_MAX        320u /* ... that grows up to this */
 #define STREAMED_PARTS_MIN 16u  /* at once */
 
+struct content;
 struct stream;
 struct wait;
 
@@ -65,10 +66,10 @@ struct volume_hooks {
 	int (*describe)(struct volume *v, uint64_t dir);
 	/* Whether a blob that no file refers to is still being read. */
 	bool (*needs_blob)(struct blob_id id);
-	/* As stream_note_write() and stream_free(). */
+	/* As stream_note_write() and stream_close(). */
 	void (*note_write)(struct stream **s, struct volume_file *f, uint64_t offset, uint64_t end,
 			   bool may_start);
-	struct stream *(*free_stream)(struct stream *s);
+	void (*close_stream)(struct stream *s, struct content *c);
 	/* As shortage_await_metadata(). */
 	int (*await_metadata)(struct wait *w, const NsRequest *refused);
 	/* As volumes_get(). */
@@ -129,8 +130,8 @@ struct volume {
 	_Atomic int64_t half_moved_ns; /* and when */
 	pthread_t thread;
 	/* Work waits only for work in later pools. */
-	struct blocking_pool watcher, refreshes, jobs, uploads, tasks, blob_syncs, heads, parts, transfers,
-		sender;
+	struct blocking_pool watcher, refreshes, jobs, uploads, tasks, blob_syncs, heads, probes, streams,
+		transfers, sender;
 
 	/* The state of each part; owned. */
 	struct volume_base *base;

@@ -105,6 +105,7 @@ static int adopt_commit(struct volume_file *f, NsReply *reply)
 static void note_reverted(struct volume_file *f)
 {
 	file_apply(f, FILE_WRITES_LOST);
+	file_drop_stream(f);
 	file_reset(f);
 	file_journal_delete(f);
 	(void)!file_refresh(f); /* it is gone if it was a new file */

@@ -32,6 +32,8 @@ uint64_t files_read_bytes(const struct volume *v);
 /* Keep writers out while the file's streamed upload is taken from it. NULL, without the lock, if the file stays busy. */
 struct stream **file_lock_stream(struct volume_file *f);
 void file_unlock_stream(struct volume_file *f);
+/* Between those two: whether @c is the result of this node's last write to the file. */
+bool file_has_written(struct volume_file *f, const struct content *c);
 
 /* ---- lease.c ---- */
 

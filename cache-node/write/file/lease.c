@@ -77,6 +77,7 @@ int file_load(struct volume_file *f)
 
 void file_begin_lease(struct volume_file *f, uint64_t lease)
 {
+	file_drop_stream(f); /* other nodes may have written since */
 	f->lease = lease;
 	f->leased_ns = clock_mono_ns();
 	f->recalled = false;
@@ -214,6 +215,14 @@ static bool commit_closed(struct volume_file *f)
 	return file_commit(f, NULL) == 0 || file_has_failed(f) || (!f->users && is_deleted(f));
 }
 
+static void close_stream(struct volume_file *f)
+{
+	CLEANUP(content_unref) struct content *c = f->stream ? file_content(f) : nullptr;
+	bool is_wanted = c && file_is_linked(f) && file_has_written(f, c);
+
+	f->volume->hooks->close_stream(TAKE(f->stream), is_wanted ? c : nullptr);
+}
+
 void file_release_if_closed(struct volume_file *f)
 {
 	ASSERT_LOCKED(&f->op);
@@ -229,7 +238,7 @@ void file_release_if_closed(struct volume_file *f)
 	f->write_error = f->sync_result = 0;
 	f->awaits_content = f->has_emptied_version = f->has_appender = f->has_other_writes = false;
 	file_set_first_path(f, NULL);
-	file_drop_stream(f);
+	close_stream(f);
 	file_reset(f);
 	file_journal_delete(f);
 	file_apply(f, FILE_WRITERS_GONE);

@@ -216,7 +216,7 @@ static inline bool file_has_only_appenders(const struct volume_file *f)
 
 static inline void file_drop_stream(struct volume_file *f)
 {
-	f->stream = f->volume->hooks->free_stream(f->stream);
+	f->volume->hooks->close_stream(TAKE(f->stream), nullptr);
 }
 
 /* ---- locks.c ---- */

@@ -155,6 +155,13 @@ struct stream **file_lock_stream(struct volume_file *f)
 	return clock_mutex_lock_until(&f->op, clock_mono_ns() + 2 * NS_PER_S) ? &f->stream : NULL;
 }
 
+bool file_has_written(struct volume_file *f, const struct content *c)
+{
+	ASSERT_LOCKED(&f->op);
+	return !file_has_failed(f) && f->version == c->reply->inode->version &&
+	       volume_file_version(f) == f->version;
+}
+
 void file_unlock_stream(struct volume_file *f)
 {
 	(void)pthread_mutex_unlock(&f->op);

@@ -357,7 +357,7 @@ static int try_modify(struct volume_file *f, struct modification *m)
 		f->has_other_writes = e->length || e->offset;
 	v->hooks->note_write(&f->stream, f, e->offset, end_of(e),
 			     f->uncommitted_bytes >= SOURCE_PART_BYTES && file_is_linked(f) &&
-				     volume_writes_through(v));
+				     volume_spec(v)->source_count);
 	return 0;
 }
 

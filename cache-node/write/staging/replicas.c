@@ -139,7 +139,7 @@ static void start_probe(const struct spreading *s, const Larder__V1__ClusterNode
 			    .node = copy,
 			    .timeout_ns = timeout_ns};
 	s->volume->refs++;
-	blocking_pool_add(&s->volume->parts, &p->work);
+	blocking_pool_add(&s->volume->probes, &p->work);
 }
 
 static enum peer_result copy_if_timely(struct spreading *s, const Larder__V1__ClusterNode *node)

@@ -18,6 +18,8 @@ struct volume_uploader {
 	_Atomic int64_t store_tidy_ns; /* when uploads_tidy() next lists the store; 0: it has not yet */
 	atomic_bool was_mounted;       /* this and the next: see volume_probe_store() */
 	atomic_bool is_probing;
+	atomic_uint sending;          /* calls of send_content() */
+	atomic_bool has_wasted_parts; /* of a file that was being written, since the last large upload */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
 	struct list claims;
@@ -25,8 +27,9 @@ struct volume_uploader {
 		[TEMPORARY_NAME_SIZE]; /* a temporary one that another cluster has left; "": none is known */
 	struct upload_window window;   /* of small files; it sets volume.upload_limit */
 	struct unfinished {
-		struct source_upload *upload; /* owned; NULL: the slot is free */
-		uint64_t inode, version;
+		struct source_upload *upload; /* owned, like the next; at most one of them is set */
+		struct stream *stream;
+		uint64_t inode, version; /* inode 0: the slot is free */
 		int64_t kept_ns;
 	} unfinished[2 * UPLOADS_MIN];
 };
@@ -102,6 +105,9 @@ struct send_request {
 /* Copies what the store has already, and sends the rest. Errors are those of write.h and content_read(). */
 MUST_CHECK int send_content(const struct send_request *q, struct source_object *ret, struct err *err);
 
+/* @bytes were read for sending. */
+void send_note_progress(const struct send_request *q, size_t bytes);
+
 /* @a then borrows from the request. */
 void send_attributes_init(struct send_attributes *a, const struct send_request *q);
 
@@ -143,21 +149,29 @@ struct tree_copy {
  * copied. 1 if it has stopped because the marker is gone, -EOVERFLOW if there are too many entries, or an error of write.h. */
 MUST_CHECK int tree_copy(const struct tree_copy *q, struct err *err);
 
-/* ---- unfinished.c: uploads that failed, whose parts the next attempt need not send again ---- */
+/* ---- unfinished.c: uploads that failed or began early, whose parts the next attempt need not send ---- */
 
 /* Takes @upload, which has the content of @n. Accepts NULL. */
 void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload);
 /* The upload that was kept for the content of @n, now the caller's; or NULL. */
 struct source_upload *unfinished_take(struct volume *v, const NsInode *n);
+/* The same for the stream of a closed file. */
+void unfinished_keep_stream(struct volume *v, const NsInode *n, struct stream *s);
+struct stream *unfinished_take_stream(struct volume *v, const NsInode *n);
+/* Whether any of either kind is kept. */
+bool unfinished_exist(struct volume *v);
 /* Aborts those that were kept before @before_ns. */
 void unfinished_drop(struct volume *v, int64_t before_ns);
 
 /* ---- stream.c ---- */
 
-/* Completes the stream as the upload of @c for @change. -ENOENT if there is none that fits. */
-MUST_CHECK int stream_complete(struct content *c, const NsChange *change,
-			       const struct source_condition *condition, struct source_object *ret,
-			       struct err *err);
+/* Aborts its upload. Accepts NULL; returns NULL. */
+struct stream *stream_free(struct stream *s);
+/* Stops @s, and returns its upload, which may be NULL and is now the caller's. */
+struct source_upload *stream_take_upload(struct stream *s);
+
+/* Completes the stream of the file as the upload for q->change. -ENOENT if there is none that fits. */
+[[nodiscard]] int stream_complete(const struct send_request *q, struct source_object *ret, struct err *err);
 
 /* ---- failover.c ---- */
 

@@ -66,6 +66,14 @@ void send_attributes_init(struct send_attributes *a, const struct send_request *
 		a->attributes.is_new = true;
 }
 
+void send_note_progress(const struct send_request *q, size_t bytes)
+{
+	if (q->sent_bytes)
+		*q->sent_bytes += bytes;
+	if (!(q->change && q->change->error))
+		room_note_progress(q->content->volume);
+}
+
 static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
 {
 	struct sending *s = ctx;
@@ -75,10 +83,8 @@ static int read_body(void *ctx, void *buffer, size_t len, uint64_t offset)
 	int r = content_read(q->content, 1 + offset / SOURCE_PART_BYTES, offset, buffer, (uint32_t)len, &err);
 	if (r && !atomic_exchange(&s->has_failed, true))
 		s->read_err = err;
-	if (!r && q->sent_bytes)
-		*q->sent_bytes += len;
-	if (!r && !(q->change && q->change->error))
-		room_note_progress(q->content->volume);
+	if (!r)
+		send_note_progress(q, len);
 	return r;
 }
 
@@ -171,7 +177,7 @@ static int transfer(const struct send_request *q, struct source_object *ret, str
 	if (n->whole && n->size)
 		return copy_or_upload(q, &a.attributes, ret, err);
 	if (stored->bytes <= n->size / 2 && q->change && !ns_claimed_content(q->change))
-		r = stream_complete(q->content, q->change, q->condition, ret, err);
+		r = stream_complete(q, ret, err);
 	return r == -ENOENT || r == -EOPNOTSUPP || r == -ESTALE
 		       ? upload(q, &stored->reuse, &a.attributes, ret, err)
 		       : r;
@@ -186,6 +192,7 @@ int send_content(const struct send_request *q, struct source_object *ret, struct
 	span_text(span, "larder.dataset", node_dataset_name(v->dataset));
 	span_text(span, "larder.key", q->key);
 	span_number(span, "larder.bytes", q->content ? inode_of(q)->size : q->copy_of->size);
+	v->uploader->sending++;
 	int r = transfer(q, ret, err);
 	if (r == -EACCES && q->is_short_lived) { /* a bucket policy may demand the dataset's storage class */
 		struct send_request plain = *q;
@@ -194,6 +201,7 @@ int send_content(const struct send_request *q, struct source_object *ret, struct
 			*err = (struct err){0};
 		r = transfer(&plain, ret, err);
 	}
+	v->uploader->sending--;
 	span_end(span, r, err);
 	return r;
 }

@@ -1,5 +1,6 @@
 /*
- * Uploads that have failed, whose parts the next attempt need not send again, and those that dead workers have left in the store.
+ * Uploads that have failed or have begun while their file was written, whose parts the next attempt need not send again, and those
+ * that dead workers have left in the store.
  */
 #include <errno.h>
 
@@ -10,37 +11,79 @@
 #define ABORTS_NS           (2 * NS_PER_S)
 #define ABANDONED_UPLOAD_NS (7 * 24 * 3600 * NS_PER_S)
 
-void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload)
+static void abort_upload(struct unfinished u)
+{
+	(void)source_upload_free(u.upload);
+	(void)stream_free(u.stream);
+}
+
+static struct unfinished take(struct unfinished *slot)
+{
+	const struct unfinished taken = *slot;
+
+	*slot = (struct unfinished){};
+	return taken;
+}
+
+static void keep(struct volume *v, struct unfinished kept)
 {
 	struct unfinished *oldest = v->uploader->unfinished;
 
-	if (!upload)
-		return;
 	(void)pthread_mutex_lock(&v->uploader->lock);
 	for (struct unfinished *u = v->uploader->unfinished;
-	     oldest->upload && u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++)
-		if (!u->upload || u->kept_ns < oldest->kept_ns)
+	     u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++)
+		if (u->kept_ns < oldest->kept_ns)
 			oldest = u;
-	struct source_upload *displaced = oldest->upload;
-	*oldest = (struct unfinished){upload, n->id, n->version, clock_mono_ns()};
+	const struct unfinished displaced = *oldest;
+	*oldest = kept;
 	(void)pthread_mutex_unlock(&v->uploader->lock);
-	(void)source_upload_free(displaced);
+	abort_upload(displaced);
+}
+
+void unfinished_keep(struct volume *v, const NsInode *n, struct source_upload *upload)
+{
+	if (upload)
+		keep(v, (struct unfinished){upload, nullptr, n->id, n->version, clock_mono_ns()});
+}
+
+void unfinished_keep_stream(struct volume *v, const NsInode *n, struct stream *s)
+{
+	keep(v, (struct unfinished){nullptr, s, n->id, n->version, clock_mono_ns()});
+}
+
+/* Aborts what was kept for another version of the file. */
+static struct unfinished take_for(struct volume *v, const NsInode *n, bool is_stream)
+{
+	struct unfinished found = {};
+
+	(void)pthread_mutex_lock(&v->uploader->lock);
+	for (struct unfinished *u = v->uploader->unfinished;
+	     !found.inode && u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++)
+		if (u->inode == n->id && (u->stream != nullptr) == is_stream)
+			found = take(u);
+	(void)pthread_mutex_unlock(&v->uploader->lock);
+	if (found.version != n->version)
+		abort_upload(take(&found));
+	return found;
 }
 
 struct source_upload *unfinished_take(struct volume *v, const NsInode *n)
 {
-	struct unfinished found = {0};
+	return take_for(v, n, false).upload;
+}
 
-	(void)pthread_mutex_lock(&v->uploader->lock);
-	for (struct unfinished *u = v->uploader->unfinished;
-	     !found.upload && u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++) {
-		if (u->upload && u->inode == n->id) {
-			found = *u;
-			u->upload = NULL;
-		}
-	}
-	(void)pthread_mutex_unlock(&v->uploader->lock);
-	return found.version == n->version ? found.upload : source_upload_free(found.upload);
+struct stream *unfinished_take_stream(struct volume *v, const NsInode *n)
+{
+	return take_for(v, n, true).stream;
+}
+
+bool unfinished_exist(struct volume *v)
+{
+	LOCK_GUARD(&v->uploader->lock);
+	for (size_t i = 0; i < LENGTH(v->uploader->unfinished); i++)
+		if (v->uploader->unfinished[i].inode)
+			return true;
+	return false;
 }
 
 /* A store that does not answer must not delay a shutdown. What is left has its record. */
@@ -51,12 +94,11 @@ void unfinished_drop(struct volume *v, int64_t before_ns)
 	for (struct unfinished *u = v->uploader->unfinished;
 	     u < v->uploader->unfinished + LENGTH(v->uploader->unfinished); u++) {
 		(void)pthread_mutex_lock(&v->uploader->lock);
-		struct source_upload *upload = u->kept_ns < before_ns ? TAKE(u->upload) : NULL;
+		struct unfinished old = u->kept_ns < before_ns ? take(u) : (struct unfinished){};
 		(void)pthread_mutex_unlock(&v->uploader->lock);
-		if (clock_mono_ns() < deadline_ns)
-			(void)source_upload_free(upload);
-		else
-			source_upload_abandon(upload);
+		if (clock_mono_ns() >= deadline_ns)
+			source_upload_abandon(old.stream ? stream_take_upload(old.stream) : TAKE(old.upload));
+		abort_upload(old);
 	}
 }
 
@@ -84,26 +126,25 @@ static void abort_obsolete(struct volume *v)
 		const struct unfinished seen = peek(v, i);
 		struct unfinished *u = &v->uploader->unfinished[i];
 
-		if (!seen.upload || !is_obsolete(v, &seen))
+		if (!seen.inode || !is_obsolete(v, &seen))
 			continue;
 		(void)pthread_mutex_lock(&v->uploader->lock);
-		struct source_upload *upload = u->kept_ns == seen.kept_ns ? TAKE(u->upload) : NULL;
+		const struct unfinished obsolete =
+			u->kept_ns == seen.kept_ns ? take(u) : (struct unfinished){};
 		(void)pthread_mutex_unlock(&v->uploader->lock);
-		(void)source_upload_free(upload);
+		abort_upload(obsolete);
 	}
 }
 
 bool uploads_are_idle(struct volume *v)
 {
-	for (size_t i = 0; i < LENGTH(v->uploader->unfinished); i++)
-		if (peek(v, i).upload)
-			return false;
-	return !agenda_count_uploads(v, 0) && (!v->uploader->has_uploaded || v->uploader->store_tidy_ns);
+	return !unfinished_exist(v) && !agenda_count_uploads(v, 0) &&
+	       (!v->uploader->has_uploaded || v->uploader->store_tidy_ns);
 }
 
 void uploads_note_drained(struct volume *v)
 {
-	if (atomic_exchange(&v->uploader->has_failed, false))
+	if (atomic_exchange(&v->uploader->has_failed, false) || unfinished_exist(v))
 		job_request(v, JOB_TIDY);
 }
 

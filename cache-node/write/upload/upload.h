@@ -43,11 +43,12 @@ MUST_CHECK int volume_link_direct(struct volume_file *f, struct volume_once *onc
 void volume_object_set(const struct volume *v, struct volume_object *o, const char *path,
 		       const struct source_object *from);
 
-/* ---- stream.c: a write-through of a large file starts while the file is written ---- */
+/* ---- stream.c: the upload of a large file starts while the file is written ---- */
 
 /* Called after each write, while the file takes no other. A truncation ends at UINT64_MAX. The file owns *@stream. */
 void stream_note_write(struct stream **stream, struct volume_file *f, uint64_t offset, uint64_t end,
 		       bool may_start);
-struct stream *stream_free(struct stream *s);
+/* Takes @s, which may be NULL, after the last writer's close. @c is what its writes have made of the file, or NULL. */
+void stream_close(struct stream *s, struct content *c);
 
 #endif

@@ -85,6 +85,11 @@ int source_upload_begin(const struct source_writer *w, const char *key,
 	return rc ? rc : upload_begin(&job, false, ret);
 }
 
+void source_upload_set_writer(struct source_upload *u, const struct source_writer *w)
+{
+	u->writer = *w;
+}
+
 static void upload_free(struct source_upload *u, bool clean)
 {
 	record_close(&u->writer, u->name, u->record_fd, clean);
