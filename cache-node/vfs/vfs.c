@@ -13,6 +13,7 @@
 struct blocking_read {
 	sem_t finished;
 	uint8_t *buf;
+	const struct cache_read *asked;
 	int status;
 	struct err *err;
 };
@@ -22,7 +23,9 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 {
 	struct blocking_read *b = read->ctx;
 
-	for (int i = 0; !status && i < iov_count; i++) {
+	if (!status && b->asked->done)
+		b->asked->done(&(struct cache_read){.ctx = b->asked->ctx}, 0, iov, iov_count, nullptr);
+	for (int i = 0; !status && !b->asked->done && i < iov_count; i++) {
 		memcpy(b->buf, iov[i].iov_base, iov[i].iov_len);
 		b->buf += iov[i].iov_len;
 	}
@@ -33,7 +36,8 @@ static void on_read(struct cache_read *read, int status, const struct iovec *iov
 int vfs_read_for(const struct source_caller *caller, struct cache_object *file, struct cache_read read,
 		 void *buf, struct err *err)
 {
-	struct blocking_read b = {.buf = buf, .err = err};
+	const struct cache_read asked = read;
+	struct blocking_read b = {.buf = buf, .asked = &asked, .err = err};
 
 	read.done = on_read;
 	read.ctx = &b;

@@ -184,7 +184,8 @@ int64_t vfs_mtime(struct vfs_tree *t, const struct vfs_attr *e);
 MUST_CHECK int vfs_read(struct cache_object *file, uint64_t stream, uint64_t offset, void *buf,
 			uint32_t length, struct err *err);
 
-/* The same for the range and stream of @read. With a @caller it outlasts an outage, and gives -ECANCELED once that has given up. */
+/* The same for the range and stream of @read. With a @caller it outlasts an outage, and gives -ECANCELED once that has given up.
+ * If read.done is set, it gets the bytes instead of @buf, on any thread, and is not called after a failure. */
 MUST_CHECK int vfs_read_for(const struct source_caller *caller, struct cache_object *file,
 			    struct cache_read read, void *buf, struct err *err);
 

@@ -100,6 +100,15 @@ int64_t volume_lease_end(struct volume *v, uint64_t dir, const char *name, uint6
 /* Until when they will be told if @name appears in @dir. 0 if they may not be, or if @dir has just changed. Does not block. */
 int64_t volume_absence_end(struct volume *v, uint64_t dir, const char *name);
 
+/* Saves a copy: if the cache has all that a read wants in @buffer, send() may get those bytes instead, on any thread. */
+struct iovec;
+struct volume_reply {
+	const uint8_t *buffer;
+	uint32_t len;
+	void (*send)(void *ctx, const struct iovec *data, int count);
+	void *ctx;
+};
+
 /* Says whether the caller of a request has been interrupted. */
 struct volume_waiter {
 	bool (*is_interrupted)(const void *ctx);
@@ -113,6 +122,7 @@ struct volume_waiter {
 	const bool *is_unkillable;
 	/* Whether no program would see an error of this call. A change that the store refuses then stays pending. May be NULL. */
 	bool (*misses_errors)(const void *ctx);
+	struct volume_reply *reply; /* may be NULL */
 };
 
 /* Until it is called with NULL, this thread's calls wait out an outage of the masters for masters_wait_ns. If the outage has lasted

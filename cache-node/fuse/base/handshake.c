@@ -54,9 +54,8 @@ static void make_reply(const struct fuse_init_in *in, struct handshake *h, struc
 		.max_stack_depth =
 			flags2 & FUSE_INIT2_PASSTHROUGH ? 1 : 0, /* backing on plain file systems */
 	};
-	if (h->features &
-	    SHM_VOLUME) { /* each request takes a thread, and only synchronous writes keep their order */
-		out->flags = (flags & ~(uint32_t)FUSE_ASYNC_DIO) | (in->flags & FUSE_ATOMIC_O_TRUNC);
+	if (h->features & SHM_VOLUME) { /* each request takes a thread */
+		out->flags |= in->flags & FUSE_ATOMIC_O_TRUNC;
 		out->congestion_threshold = RW_SLOTS / 4;
 	}
 	if (h->features & SHM_SHARED)

@@ -17,6 +17,7 @@
 
 #include "cache-node/fuse/base/busy_poll.h"
 #include "cache-node/fuse/base/time_slice.h"
+#include "cache-node/fuse/writable/append_order.h"
 #include "cache-node/fuse/writable/internal.h"
 #include "cache-node/fuse/writable/spool.h"
 #include "cache-node/write/control.h"
@@ -27,8 +28,9 @@
 #define BUFFERS_PER_READER 5u /* the kernel wakes readers in turn, so more would only touch more buffers */
 #define BUFFER_IDLE_NS     (2 * NS_PER_S) /* after which the memory of the further buffers is freed */
 #define IDLE_THREADS_MAX   64u
-#define EARLY_INTERRUPTS   32u
-#define HEAD_BYTES         (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
+#define ARRIVAL_NS NS_PER_S /* how long an append waits for a request that another thread may be reading */
+#define EARLY_INTERRUPTS 32u
+#define HEAD_BYTES       (sizeof(struct fuse_in_header) + sizeof(struct fuse_write_in))
 
 #define SERIAL_STREAK    16u /* requests in a row from one caller, after which one thread serves the mount */
 #define SERIAL_BYTES_MAX (64u << 10)     /* larger reads and writes are worth running in parallel */
@@ -66,6 +68,7 @@ struct task {
 	enum request_class class;
 	bool keeps_buffer, has_file;
 	atomic_bool interrupted;
+	struct ordered_append append;
 };
 
 struct rw_dispatcher {
@@ -75,7 +78,8 @@ struct rw_dispatcher {
 	struct busy_poll poll; /* of the only reader, while requests are served in turn */
 
 	pthread_mutex_t lock; /* a leaf; guards the rest */
-	pthread_cond_t work, finished, monitor_wake;
+	pthread_cond_t work, finished, monitor_wake, append_turn;
+	struct append_order append_order;
 	bool ended, monitor_is_idle;
 	uint32_t last_caller, streak;
 	int64_t serial_began_ns;    /* when a request last began without another reader */
@@ -231,7 +235,7 @@ static bool is_asynchronous(enum request_class class)
 
 static bool can_read(const struct rw_dispatcher *d)
 {
-	return !d->ended && d->reading < (is_serial(d) ? 1 : readers_max(d)) &&
+	return !d->ended && d->reading < (is_serial(d) || !d->append_order.has_begun ? 1 : readers_max(d)) &&
 	       (unsigned)__builtin_popcountll(d->busy_buffers) < d->buffers_max &&
 	       d->used_slots < RW_ALL_SLOTS;
 }
@@ -391,6 +395,22 @@ static void enqueue(struct rw_dispatcher *d, struct task *t)
 	list_push_back(&d->queues[t->class], &t->link);
 }
 
+static bool is_direct_append(const struct fuse_in_header *in)
+{
+	return in->opcode == FUSE_WRITE && (((const struct fuse_write_in *)(in + 1))->flags &
+					    (O_APPEND | O_DIRECT)) == (O_APPEND | O_DIRECT);
+}
+
+/* The later pieces may have all threads of the class. */
+static void note_order(struct rw_dispatcher *d, struct task *t, const struct fuse_in_header *in)
+{
+	append_order_note_arrival(&d->append_order, in->unique);
+	if (is_direct_append(in) && append_order_add(&d->append_order, &t->append, in->unique, in->nodeid))
+		t->class = CLASS_IMMEDIATE;
+	if (d->append_order.appends)
+		(void)pthread_cond_broadcast(&d->append_turn);
+}
+
 static void admit(struct rw_dispatcher *d, struct task *t)
 {
 	struct rw_slot *slot = slot_of(d, t);
@@ -400,6 +420,7 @@ static void admit(struct rw_dispatcher *d, struct task *t)
 		t->class = class_of(d->session, request_in(d, slot));
 		t->unique = request_in(d, slot)->unique;
 		note_caller(d, t);
+		note_order(d, t, request_in(d, slot));
 	}
 	for (size_t i = 0; i < MIN(d->early_count, EARLY_INTERRUPTS); i++)
 		if (d->early_interrupts[i] == t->unique)
@@ -430,10 +451,12 @@ static void read_request(struct rw_dispatcher *d)
 	d->reading--;
 	if (slot->state != RW_IN_BUFFER)
 		release_buffer(d, slot->buffer);
-	if (slot->state == RW_FREE)
+	if (slot->state == RW_FREE) {
 		free_slot(d, t);
-	else
+	} else {
+		append_order_begin(&d->append_order, request_in(d, slot)->unique);
 		admit(d, t);
+	}
 	if (!is_mounted && !d->ended)
 		end_session(d);
 }
@@ -470,6 +493,10 @@ static void run(struct rw_dispatcher *d, struct task *t)
 	answer(d, t);
 	(void)pthread_mutex_lock(&d->lock);
 	d->running[t->class]--;
+	if (t->append.number) {
+		append_order_remove(&d->append_order, &t->append);
+		(void)pthread_cond_broadcast(&d->append_turn);
+	}
 	d->was_slow[class] = clock_mono_ns() - began_ns > SLOW_NS;
 	d->has_asked_masters = volumes_count_own_requests() != asked;
 	if (t->keeps_buffer) {
@@ -509,11 +536,35 @@ static void *serve(void *dispatcher)
 	return NULL;
 }
 
+static struct task *task_of(struct rw_dispatcher *d, const atomic_bool *interrupted)
+{
+	return &d->tasks[((uintptr_t)interrupted - (uintptr_t)d->tasks) / sizeof *d->tasks];
+}
+
+int rw_dispatcher_await_turn(struct rw_dispatcher *d, const atomic_bool *interrupted)
+{
+	if (!d)
+		return 0;
+	const struct ordered_append *a = &task_of(d, interrupted)->append;
+	int64_t until_ns = clock_mono_ns() + ARRIVAL_NS;
+
+	LOCK_GUARD(&d->lock);
+	for (enum append_turn turn; (turn = append_order_turn(&d->append_order, a)) != APPEND_RUNS;) {
+		if (turn == APPEND_AWAITS_PIECE)
+			(void)pthread_cond_wait(&d->append_turn, &d->lock);
+		else if (clock_mono_ns() < until_ns)
+			clock_cond_wait_until(&d->append_turn, &d->lock, until_ns);
+		else
+			append_order_give_up(&d->append_order, a);
+	}
+	return a->is_overtaken ? -EIO : 0;
+}
+
 void rw_dispatcher_set_aside(struct rw_dispatcher *d, const atomic_bool *interrupted)
 {
 	if (!d)
 		return;
-	struct task *t = &d->tasks[((uintptr_t)interrupted - (uintptr_t)d->tasks) / sizeof *t];
+	struct task *t = task_of(d, interrupted);
 
 	LOCK_GUARD(&d->lock);
 	if ((t->class != CLASS_READ && t->class != CLASS_QUERY) ||
@@ -584,6 +635,7 @@ int rw_dispatcher_start(struct rw_session *s, int state_fd)
 	(void)pthread_cond_init(&d->work, NULL);
 	(void)pthread_cond_init(&d->finished, NULL);
 	clock_cond_init(&d->monitor_wake);
+	clock_cond_init(&d->append_turn);
 	list_init(&d->recovered);
 	for (size_t c = 0; c < CLASS_COUNT; c++)
 		list_init(&d->queues[c]);

@@ -174,9 +174,11 @@ int rw_read(struct rw_request *r)
 	if (rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT &&
 	    !(in->read_flags & FUSE_READ_LOCKOWNER))
 		r->open->node->is_mapped = rw_extension_of(r->session, r->open)->is_mapped = true;
+	r->waiter.reply = &(struct volume_reply){buffer, len, rw_send_data, r};
 	int result =
 		buffer ? volume_read(r->open->file, in->fh | CACHE_MOUNT_STREAM, in->offset, buffer, &len)
 		       : -ENOMEM;
+	r->waiter.reply = nullptr;
 	r->reply_len = len;
 	r->session->reads++;
 	order_window_note(&r->session->prefetch, r->inode, in->offset, MAX(len, 1u));
@@ -247,10 +249,12 @@ static int sync_handle(struct rw_request *r)
 	return result;
 }
 
-/* The kernel follows a synchronous write with an FSYNC, unless the handle has direct I/O. O_SYNC includes the bit of O_DSYNC. */
+/* The kernel follows a synchronous write with an FSYNC, unless the handle has direct I/O or the call is asynchronous, which takes
+ * O_DIRECT. O_SYNC includes the bit of O_DSYNC. */
 static int sync_if_asked(struct rw_request *r, const struct fuse_write_in *in)
 {
-	if (!(in->flags & O_DSYNC) || !(rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT))
+	if (!(in->flags & O_DSYNC) ||
+	    !(in->flags & O_DIRECT || rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT))
 		return 0;
 	r->waiter.patience_ns = 0; /* after EINTR, the program would append the same bytes again */
 	int result = sync_handle(r);
@@ -261,7 +265,8 @@ int rw_write(struct rw_request *r)
 {
 	const struct fuse_write_in *in = r->arg;
 	bool appends = in->flags & O_APPEND && !(in->write_flags & FUSE_WRITE_CACHE);
-	struct rw_write w = {appends ? VOLUME_APPEND : in->offset, in->size, r->rest};
+	struct rw_write w = {
+		.offset = appends ? VOLUME_APPEND : in->offset, .len = in->size, .bytes = r->rest};
 
 	if (!r->open->node || in->size > VOLUME_IO_MAX)
 		return -EINVAL;
@@ -269,6 +274,8 @@ int rw_write(struct rw_request *r)
 	int result = in->size > r->rest_len ? -EIO : 0; /* its spool file is lost */
 	if (!result && in->write_flags & FUSE_WRITE_KILL_SUIDGID)
 		result = clear_setid(r, r->open->file);
+	if (!result && appends && in->flags & O_DIRECT)
+		result = rw_dispatcher_await_turn(r->session->dispatcher, r->interrupted);
 	if (!result)
 		result = rw_write_coherently(r, &w);
 	/* A killed writer cannot go on beyond a gap, so its kill counts as it would between two writes. */

@@ -289,7 +289,8 @@ static bool wants_direct_io(const struct rw_request *r, const struct rw_node *n,
 		return true;
 	if (!(kernel->flags & FUSE_INIT_EXT) || !(kernel->flags2 & FUSE_INIT2_DIRECT_IO_ALLOW_MMAP))
 		return false;
-	if ((open_flags & O_ACCMODE) == O_RDWR && (replaces || open_flags & O_APPEND || !r->in.pid))
+	if ((open_flags & O_ACCMODE) == O_RDWR &&
+	    (replaces || open_flags & (O_APPEND | O_DIRECT) || !r->in.pid))
 		return true;
 	return n->direct_writers != 0; /* whose writes then have no pages to drop */
 }

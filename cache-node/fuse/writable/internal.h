@@ -31,6 +31,7 @@ struct rw_write {
 	uint64_t offset;
 	uint32_t len;
 	uint8_t *bytes;
+	struct rw_write *next; /* in rw_node.direct_writes */
 };
 
 /* An inode of the kernel, with its page cache, while it is open without passthrough. Guarded by rw_session.lock. */
@@ -38,8 +39,8 @@ struct rw_node {
 	struct rw_node *next; /* of the same bucket */
 	uint64_t nodeid;
 	uint32_t opens, cached_opens, direct_writers, cached_writers;
-	atomic_bool is_mapped;               /* through a handle with direct I/O */
-	const struct rw_write *direct_write; /* in progress; the kernel sends one at a time */
+	atomic_bool is_mapped;          /* through a handle with direct I/O */
+	struct rw_write *direct_writes; /* in progress, other than appends */
 };
 
 /* What this worker keeps for a struct rw_handle. */
@@ -136,6 +137,7 @@ struct rw_request {
 	} *signal_poll;
 	size_t reply_len;
 	uint8_t *large_reply; /* instead of the slot's */
+	bool has_sent_data;   /* see rw_send_data() */
 	bool parked;          /* another thread sends the reply */
 };
 
@@ -160,10 +162,14 @@ struct rw_dispatcher *rw_dispatcher_free(struct rw_dispatcher *d);
 void rw_dispatcher_interrupt(struct rw_dispatcher *d, uint64_t unique);
 /* The running request with this flag is in a long wait. A read or a query leaves its thread's share to those that are cached. */
 void rw_dispatcher_set_aside(struct rw_dispatcher *d, const atomic_bool *interrupted);
+/* The running request with this flag waits for the earlier pieces of its append, if it has any. -EIO if it has come too late. */
+[[nodiscard]] int rw_dispatcher_await_turn(struct rw_dispatcher *d, const atomic_bool *interrupted);
 
 /* request.c */
 void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, const atomic_bool *interrupted);
 bool rw_is_change(uint32_t opcode);
+/* Answers the READ @request with bytes that lie in the cache. Any thread. */
+void rw_send_data(void *request, const struct iovec *data, int count);
 void rw_send_stored(struct rw_session *s, const struct rw_slot *slot);
 
 /* reply.c */

@@ -60,10 +60,21 @@ void rw_write_back_mappings(struct rw_request *r, uint64_t offset)
 		kernel_cache_drop_pages(r->session->kernel_cache, r->in.nodeid, offset, 0, true);
 }
 
-static void set_direct_write(struct rw_request *r, const struct rw_write *w)
+static void add_direct_write(struct rw_request *r, struct rw_write *w)
 {
 	LOCK_GUARD(&r->session->lock);
-	r->open->node->direct_write = w;
+	w->next = r->open->node->direct_writes;
+	r->open->node->direct_writes = w;
+}
+
+static void remove_direct_write(struct rw_request *r, const struct rw_write *w)
+{
+	struct rw_write **link = &r->open->node->direct_writes;
+
+	LOCK_GUARD(&r->session->lock);
+	while (*link != w)
+		link = &(*link)->next;
+	*link = w->next;
 }
 
 /* Makes the next open drop the pages, and returns whether they are in use now. */
@@ -83,17 +94,19 @@ static int write_file(struct rw_request *r, struct rw_write *w)
 static int write_direct(struct rw_request *r, struct rw_write *w, uint64_t kernel_offset)
 {
 	struct kernel_cache *k = r->session->kernel_cache;
-	const struct rw_write asked = *w;
+	struct rw_write asked = *w;
 	bool appends = w->offset == VOLUME_APPEND;
 
-	set_direct_write(r, appends ? NULL : &asked);
+	if (!appends)
+		add_direct_write(r, &asked);
 	if (!appends && may_have_dirty_pages(r))
 		kernel_cache_drop_pages(k, r->in.nodeid, w->offset, w->len, true);
 	int result = write_file(r, w);
 	if (outdate_pages(r))
 		kernel_cache_drop_pages(k, r->in.nodeid, MIN(w->offset, kernel_offset), appends ? 0 : w->len,
 					true);
-	set_direct_write(r, NULL);
+	if (!appends)
+		remove_direct_write(r, &asked);
 	return result;
 }
 
@@ -101,14 +114,13 @@ static int write_direct(struct rw_request *r, struct rw_write *w, uint64_t kerne
 static void merge_direct_write(struct rw_request *r, struct rw_write *pages)
 {
 	LOCK_GUARD(&r->session->lock);
-	const struct rw_write *direct = r->open->node->direct_write;
-	if (!direct)
-		return;
-	uint64_t from = MAX(direct->offset, pages->offset),
-		 to = MIN(direct->offset + direct->len, pages->offset + pages->len);
-	if (from < to)
-		memcpy(pages->bytes + (from - pages->offset), direct->bytes + (from - direct->offset),
-		       to - from);
+	for (const struct rw_write *direct = r->open->node->direct_writes; direct; direct = direct->next) {
+		uint64_t from = MAX(direct->offset, pages->offset),
+			 to = MIN(direct->offset + direct->len, pages->offset + pages->len);
+		if (from < to)
+			memcpy(pages->bytes + (from - pages->offset), direct->bytes + (from - direct->offset),
+			       to - from);
+	}
 }
 
 /* The kernel sends whole pages, and does not say which of their bytes the program has changed. */

@@ -13,7 +13,8 @@
 #include "common/base/clock.h"
 #include "common/base/mem.h"
 
-#define SIGNAL_POLL_NS (NS_PER_S / 2) /* the kernel sends only one INTERRUPT for a request */
+#define DATA_PIECES_MAX 16
+#define SIGNAL_POLL_NS  (NS_PER_S / 2) /* the kernel sends only one INTERRUPT for a request */
 
 enum {
 	WRITES = 1,
@@ -83,6 +84,21 @@ void rw_send_stored(struct rw_session *s, const struct rw_slot *slot)
 	(void)!write(s->dev_fd, out, MIN(out->len, sizeof slot->reply));
 }
 
+void rw_send_data(void *request, const struct iovec *data, int count)
+{
+	struct rw_request *r = request;
+	struct fuse_out_header out = {.len = sizeof out, .unique = r->in.unique};
+	struct iovec parts[1 + DATA_PIECES_MAX] = {{&out, sizeof out}};
+
+	CHECK(count <= DATA_PIECES_MAX);
+	for (int i = 0; i < count; i++) {
+		parts[1 + i] = data[i];
+		out.len += (uint32_t)data[i].iov_len;
+	}
+	r->has_sent_data = true;
+	(void)!writev(r->session->dev_fd, parts, 1 + count);
+}
+
 static void send_reply(struct rw_request *r, int result)
 {
 	struct rw_session *s = r->session;
@@ -99,7 +115,8 @@ static void send_reply(struct rw_request *r, int result)
 		rw_send_stored(s, r->slot);
 		return;
 	}
-	(void)!writev(s->dev_fd, (struct iovec[]){{&out, sizeof out}, {r->large_reply, len}}, 2);
+	if (!r->has_sent_data)
+		(void)!writev(s->dev_fd, (struct iovec[]){{&out, sizeof out}, {r->large_reply, len}}, 2);
 	LOCK_GUARD(&s->lock);
 	if (s->spare_count < RW_SPARE_REPLIES)
 		s->spare_replies[s->spare_count++] = r->large_reply;
@@ -226,7 +243,8 @@ void rw_answer(struct rw_session *s, struct rw_slot *slot, uint8_t *request, con
 					  patience_of(r.in.opcode),
 					  kernel_cache_listener(s->kernel_cache),
 					  &r.signal_poll->is_unkillable,
-					  misses_errors};
+					  misses_errors,
+					  nullptr};
 	volume_set_waiter(&r.waiter);
 	if (profile_is_on && fuse_is_profiled(s->shm.h->dataset, &r.in))
 		begin_profile(&r, (const void *)request);

@@ -115,11 +115,25 @@ static int open_object(struct content *c, struct content **ret_warm, struct err 
 	return 0;
 }
 
+static void send_reply(struct cache_read *read, UNUSED int status, const struct iovec *iov, int count,
+		       UNUSED const struct err *err)
+{
+	struct volume_reply *reply = read->ctx;
+
+	reply->send(reply->ctx, iov, count);
+}
+
 /* Only a program's own read outlasts an outage. A commit can do without. */
 static int read_cached(struct content *c, uint64_t stream, const struct extent *x, uint8_t *buffer,
 		       struct err *err)
 {
-	const struct cache_read read = {.offset = x->offset, .length = (uint32_t)x->length, .stream = stream};
+	struct volume_reply *reply = volume_current_waiter() ? volume_current_waiter()->reply : nullptr;
+	bool is_whole_reply = reply && reply->buffer == buffer && reply->len == x->length;
+	const struct cache_read read = {.offset = x->offset,
+					.length = (uint32_t)x->length,
+					.stream = stream,
+					.done = is_whole_reply ? send_reply : nullptr,
+					.ctx = reply};
 	struct wait w = wait_begin(c->volume, EVENT_NONE, 0);
 	const struct source_caller caller = {wait_is_canceled, &w, 0};
 	int r = vfs_read_for(stream & CACHE_MOUNT_STREAM && volume_current_waiter() ? &caller : NULL,
