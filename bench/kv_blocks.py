@@ -140,6 +140,11 @@ def speeds_of_larder(ctx: Context) -> dict[str, float]:
                 "memory": max(machine.peak_memory(node.worker_pid()) for node in c.nodes)}
 
 
+def speeds_of_scratch(ctx: Context) -> dict[str, float]:
+    with writes.writable_nodes(ctx, NODES, mode="Scratch", replicas=0) as c:
+        return first_passes([node.mount for node in c.nodes])
+
+
 class WriteBackJuiceFS(other_mounts.WriteBackJuiceFS):
     def __init__(self, ctx: Context, store: Any, folder: pathlib.Path) -> None:
         super().__init__(ctx, store)
@@ -159,12 +164,13 @@ def speeds_of_juicefs(ctx: Context) -> dict[str, float]:
 
 @functools.cache
 def speeds(ctx: Context) -> dict[str, list[dict[str, float]]]:
-    sides = {"Larder": speeds_of_larder, **({"JuiceFS": speeds_of_juicefs} if other_mounts.is_installed("JuiceFS") else {})}
+    sides = {"Larder": speeds_of_larder, "Scratch": speeds_of_scratch,
+             **({"JuiceFS": speeds_of_juicefs} if other_mounts.is_installed("JuiceFS") else {})}
     return take_turns(ctx.rounds, {name: functools.partial(run, ctx) for name, run in sides.items()})
 
 
 def compare(key: str, side: str, baseline: str, ctx: Context) -> Figure:
-    if side != "Larder":
+    if side == "JuiceFS":
         other_mounts.require(side)
     ours, theirs = [one[key] for one in speeds(ctx)["Larder"]], [one[baseline] for one in speeds(ctx)[side]]
     medians = [statistics.median(values) for values in (ours, theirs)]
@@ -192,6 +198,7 @@ def register(row: Any) -> None:
         hit_ratio)
     for name, title, against, key, side, baseline, floor, target in (
             ("stores", "blocks stored a second", "JuiceFS with --writeback", "stores", "JuiceFS", "stores", 1.2, 3),
+            ("scratch", "blocks stored a second", "a Scratch volume", "stores", "Scratch", "stores", 1, 2),
             ("reads", "blocks read a second from other nodes", "JuiceFS", "reads", "JuiceFS", "reads", 1.5, 3),
             ("evicting", "blocks stored a second while evicting", "into an empty volume", "evicting", "Larder", "stores", 0.8, 1)):
         row(f"kv-{name}", f"Cache volume: {title}", against, floor, target)(functools.partial(compare, key, side, baseline))

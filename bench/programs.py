@@ -93,6 +93,11 @@ def _pip(package):
     subprocess.run([str(_venv() / "bin/pip"), "install", "-q", package], check=True)
 
 
+def python_with(package: str) -> pathlib.Path:
+    _pip(package)
+    return pathlib.Path(_venv() / "bin/python")
+
+
 def rclone():
     path = cache_folder() / "venv/bin/rclone"
     if not path.exists():

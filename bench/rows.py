@@ -16,6 +16,7 @@ import programs
 import registry
 import restores
 import versus
+import writable_jobs
 from context import COLD, GIB, byte_rate
 from rounds import Figure
 
@@ -61,6 +62,7 @@ far.register(row)
 jobs.register(row)
 registry.register(row)
 versus.register(row)
+writable_jobs.register(row)
 restores.register(row)
 default_costs.register(row)
 
