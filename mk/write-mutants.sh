@@ -131,7 +131,7 @@ mutant removal-no-survey 'an_open*' common/namespace/delegated_tree.c 's/add_ope
 simulation=$build/cache-node/write/databases_test.o
 joint=common/namespace/changes/joint_claims.c
 mutant database-sent-alone 'a_flush*' common/namespace/upload/claim.c 's/ || joint_claim(t, c, prepare))/)/'
-mutant database-keeps-its-age 'a_flush*' $joint 's/share_age(c, since_ns);//'
+mutant database-keeps-its-age 'a_later*' $joint 's/share_age(c, since_ns);//'
 mutant database-sent-late 'a_claim*' common/namespace/sharing/commit.c 's/joint_is_needed(t, own, n)/false/'
 mutant database-journal-only-logged 'a_journal*' $joint 's/return d && !delegation_is_overdue/return !d \&\& d \&\& !delegation_is_overdue/'
 mutant database-waits-in-a-cycle 'the_order*' $joint 's/takes_part(partner) && !plan_leads_to(t, partner, c)/takes_part(partner)/'

@@ -386,6 +386,33 @@ static void flush_while_the_store_refuses(void)
 	end_program(program);
 }
 
+static void *checkpoint_soon(UNUSED void *nothing)
+{
+	fiber_sleep(NS_PER_S);
+	checkpoint(false);
+	return nullptr;
+}
+
+/* Only the log is pending when the flush begins, but the database has changed too by the time that it is claimed. */
+static void checkpoint_during_a_flush(void)
+{
+	world.spec.write.mode = WRITE_BACK;
+	db.has_wal = true;
+	db.log_path = DATABASE "-wal";
+	must(make_directory(enter(0), "app"));
+	save(enter(0), DATABASE, "00000000");
+	converge();
+	world.check = note_stored_state;
+	world.upload_ns_per_byte = 3 * NS_PER_S;
+	must(open_path(enter(0), DATABASE, true, &db.database));
+	commit();
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH)}));
+	fiber_sleep(5 * NS_PER_S);
+	commit();
+	(void)fiber_start(1, checkpoint_soon, nullptr);
+	(void)flush(true);
+}
+
 static void require_sound(UNUSED const struct object *former)
 {
 	require(!object_at(DATABASE) || object_at(db.log_path) || stored_state() != TORN,
@@ -467,6 +494,7 @@ static void close_databases_that_keep_their_logs(void)
 }
 
 SCENARIO(a_flush_stores_one_moment, flush_a_busy_database, SCHEDULES / 5)
+SCENARIO(a_later_checkpoint_joins_the_flush, checkpoint_during_a_flush, SCHEDULES / 20)
 SCENARIO(a_refusal_ends_the_flush, flush_while_the_store_refuses, SCHEDULES / 10)
 SCENARIO(a_claim_sends_no_later_transaction, begin_a_transaction_after_the_claim, SCHEDULES / 20)
 SCENARIO(a_journal_in_a_delegation_goes_first, log_only_the_journal, SCHEDULES / 10)
@@ -476,6 +504,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_flush_stores_one_moment),
+		cmocka_unit_test(a_later_checkpoint_joins_the_flush),
 		cmocka_unit_test(a_refusal_ends_the_flush),
 		cmocka_unit_test(a_claim_sends_no_later_transaction),
 		cmocka_unit_test(a_journal_in_a_delegation_goes_first),
