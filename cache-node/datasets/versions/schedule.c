@@ -124,8 +124,8 @@ static int64_t next_due_ns(const struct schedule *s, const struct sync_run *run)
 		limit_ns = s->phase_ns + SCHEDULE_HOLD_NS;
 	int64_t quick_ns = MAX(run->began_ns + QUICK_NS, 2 * run->ended_ns - run->began_ns);
 
-	if (run->has_failed) /* without a longer pause, because the failure shows as a problem until the next listing */
-		return MAX(run->ended_ns + MAX(SCHEDULE_PAUSE_NS, cost_of(run)), s->paid_ns);
+	if (run->has_failed)
+		return MAX(run->ended_ns + MAX(s->idle_ns, cost_of(run)), s->paid_ns);
 	switch (s->phase) {
 	case PHASE_HOLDING:
 		return MAX(MAX(MIN(s->rest_ns, limit_ns), run->ended_ns + QUICK_NS),
@@ -140,6 +140,16 @@ static int64_t next_due_ns(const struct schedule *s, const struct sync_run *run)
 	return MAX(usual_ns, affordable_ns(s));
 }
 
+/* A failure shows as a problem until the next listing, so its pause grows slowly: by a tenth of the outage so far. */
+static int64_t idle_after(const struct schedule *s, const struct sync_run *run)
+{
+	if (run->has_failed)
+		return s->has_failed ? s->idle_ns + s->idle_ns / 10 : SCHEDULE_PAUSE_NS;
+	return run->made_version || run->cause == CAUSE_REQUEST || s->phase != PHASE_AT_REST
+		       ? SCHEDULE_PAUSE_NS
+		       : 2 * s->idle_ns;
+}
+
 static void record_listing(struct schedule *s, const struct sync_run *run)
 {
 	if (!run->has_failed) {
@@ -148,9 +158,7 @@ static void record_listing(struct schedule *s, const struct sync_run *run)
 		s->held_deletions = run->is_held ? run->changes.deletions : 0;
 	}
 	enter(s, phase_after(s, run), run);
-	bool is_active = !run->has_failed &&
-			 (run->made_version || run->cause == CAUSE_REQUEST || s->phase != PHASE_AT_REST);
-	s->idle_ns = is_active ? SCHEDULE_PAUSE_NS : MIN(2 * s->idle_ns, SCHEDULE_PAUSE_MAX_NS);
+	s->idle_ns = MIN(idle_after(s, run), SCHEDULE_PAUSE_MAX_NS);
 	s->began_ns = run->began_ns;
 	s->ended_ns = run->ended_ns;
 	s->has_failed = run->has_failed;

@@ -551,6 +551,22 @@ static void repairs_are_rate_limited_and_delay_no_automatic_sync(UNUSED void **s
 	assert_int_equal(repairs_in_an_hour(60 * S, true), 6);
 }
 
+static void the_pause_after_failures_grows_with_the_outage(UNUSED void **state)
+{
+	struct schedule s = schedule_guess(0, 1, 0);
+
+	s.idle_ns = SCHEDULE_PAUSE_MAX_NS;
+	for (int64_t now_ns = 0; now_ns < 24 * 3600 * S; now_ns = s.due_ns) {
+		schedule_record(&s, &(struct sync_run){.cause = CAUSE_AUTOMATIC,
+						       .began_ns = now_ns,
+						       .ended_ns = now_ns,
+						       .requests = 1,
+						       .has_failed = true});
+		int64_t expected_ns = MIN(SCHEDULE_PAUSE_NS + now_ns / 10, SCHEDULE_PAUSE_MAX_NS);
+		assert_true(llabs(s.due_ns - now_ns - expected_ns) < S);
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -562,6 +578,7 @@ int main(void)
 		cmocka_unit_test(a_key_that_always_changes_delays_the_others_once),
 		cmocka_unit_test(the_rest_of_a_partly_shown_upload_follows_within_two_seconds),
 		cmocka_unit_test(an_unchanged_bucket_is_listed_after_a_minute_and_then_less_often),
+		cmocka_unit_test(the_pause_after_failures_grows_with_the_outage),
 		cmocka_unit_test(repairs_are_rate_limited_and_delay_no_automatic_sync),
 		cmocka_unit_test(versions_are_finished_listings_and_jobs_see_the_last_upload),
 	};
