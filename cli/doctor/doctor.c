@@ -21,6 +21,7 @@
 #include "cli/doctor/doctor_sources.h"
 #include "common/doctor/fuse_probe.h"
 #include "cli/doctor/rdma_probe.h"
+#include "cli/host/instance.h"
 #include "cli/output/json.h"
 #include "common/base/fd.h"
 #include "common/base/mem.h"
@@ -151,12 +152,24 @@ static void look_rdma(struct finding_row *r)
 
 /* ---- limits ---- */
 
+/* Whether the instance that this user's commands go to is root's, as after sudo larder up. */
+static bool uses_instance_of_root(void)
+{
+	char names[INSTANCES_MAX][NAME_LABEL_MAX + 1];
+
+	instance_root_select(nullptr);
+	CLEANUP(fd_close) int fd = instance_root_is_private() ? -1 : instance_root_open();
+	return instance_list(fd, INSTANCE_RUNNING, names) > 0;
+}
+
 static void look_privileges(struct finding_row *r)
 {
 	struct err why = {0};
 
 	if (geteuid() == 0)
 		set(r, FINDING_OK, "root");
+	else if (uses_instance_of_root())
+		set(r, FINDING_OK, "the running instance is root's");
 	else if (check_user_mounts(&why) == 0)
 		set(r, FINDING_LIMITED, "an ordinary user, who can mount with fusermount3");
 	else
@@ -253,7 +266,7 @@ static void look(struct finding_row rows[ROWS])
 	look_fuse(&rows[0]);
 	look_openat2(&rows[1]);
 	set_fuse_feature(&rows[2], &offer, FUSE_INIT2_PASSTHROUGH, kernel_at_least(6, 9));
-	if (geteuid() != 0 && rows[2].finding == FINDING_OK) {
+	if (geteuid() != 0 && rows[2].finding == FINDING_OK && !uses_instance_of_root()) {
 		set(&rows[2], FINDING_LIMITED, "the kernel is new enough, but only root may use it");
 		rows[2].cost = "cached reads go through the daemon, which is slower; run larder up as root";
 	}

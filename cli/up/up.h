@@ -120,6 +120,9 @@ MUST_CHECK int up_add_file(struct up *u, const char *folder, const char *path, c
 
 /* Runs `larder-operator --check`, prints its notes, plans the mounts. -EINVAL with no words when its own messages said it. */
 MUST_CHECK int up_read_datasets(struct up *u, struct err *err);
+/* Sets admits_group and admits_owner of each of @targets from the documents. */
+MUST_CHECK int up_read_access(const struct up *u, struct record_target *targets, size_t count,
+			      struct err *err);
 
 /* Makes a folder below the run folder; @for_node: for who serves. */
 MUST_CHECK int up_make_folder(const struct up *u, const char *name, mode_t mode, bool for_node,

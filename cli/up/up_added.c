@@ -74,13 +74,9 @@ static int add(struct up *u, int peer, const char *target, struct err *err)
 	(void)snprintf(t.dataset, sizeof t.dataset, "%s", wish.dataset);
 	(void)snprintf(t.target, sizeof t.target, "%s", target);
 	t.version = wish.version;
-	for (size_t i = 0; i < u->record.target_count; i++) {
-		if (strcmp(u->record.targets[i].dataset, t.dataset) != 0)
-			continue;
-		t.admits_group |= u->record.targets[i].admits_group;
-		t.admits_owner |= u->record.targets[i].admits_owner;
-	}
 	int r = check_target(u, target, err);
+	if (!r)
+		r = up_read_access(u, &t, 1, err);
 	if (!r)
 		r = allow_points(u, target, err);
 	return r ? r : up_mount_add(u, &t, err);

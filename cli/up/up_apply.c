@@ -357,15 +357,14 @@ static const struct record_target *keep_places(struct apply *a)
 	return NULL;
 }
 
-static int report_unmounted(const struct apply *a, const struct record_target *top, struct err *err)
+static void report_unmounted(const struct apply *a, const struct record_target *top)
 {
 	for (size_t i = 0; top && i < a->after.count; i++)
 		if (!find_spec(&a->before, a->after.names[i]))
-			return err_set(err, -EBUSY,
-				       "%s is added without a mount, because %s is mounted at %s itself; "
-				       "start larder up with both to mount each below it",
-				       a->after.names[i], top->dataset, top->target);
-	return 0;
+			term_line(
+				stderr,
+				"larder: note: %s is mounted at %s itself; to mount the new Dataset, run larder mount %s DIR",
+				top->dataset, top->target, a->after.names[i]);
 }
 
 /* Why the mount @t cannot stay, or NULL. */
@@ -595,7 +594,8 @@ static int change(struct apply *a, int peer, struct err *err)
 		return r;
 	if (a->is_dry) {
 		print_changes(a);
-		return report_unmounted(a, top, err);
+		report_unmounted(a, top);
+		return 0;
 	}
 	r = unmount_changed(a, err);
 	if (!r && !is_same && (r = exchange(a, false, err)) != 0)
@@ -609,7 +609,8 @@ static int change(struct apply *a, int peer, struct err *err)
 		adopt(a);
 	print_changes(a);
 	r = mount_missing(u, &a->next.record, err);
-	if (!r && (r = report_unmounted(a, top, err)) == 0)
+	report_unmounted(a, top);
+	if (!r)
 		term_line(stdout,
 			  is_same ? "instance %s has these files already" : "instance %s has the new files",
 			  u->o->name);

@@ -516,7 +516,8 @@ static int take_lines(struct up *u, char *text, struct err *err)
 	return 0;
 }
 
-static int examine_document(struct up *u, const struct up_document *d, struct err *err)
+static int examine_document(const struct up *u, const struct up_document *d, struct record_target *targets,
+			    size_t count, struct err *err)
 {
 	CLEANUP(text_wipe) char *text = NULL;
 	size_t len;
@@ -524,13 +525,22 @@ static int examine_document(struct up *u, const struct up_document *d, struct er
 
 	if (r)
 		return err_set(err, r, "%s/%s: %s", u->run, d->name, err_text(r));
-	for (size_t i = 0; strstr(text, "access") && i < u->record.target_count; i++) {
-		struct record_target *t = &u->record.targets[i];
+	for (size_t i = 0; strstr(text, "access") && i < count; i++) {
+		struct record_target *t = &targets[i];
 
 		t->admits_group |= documents_set_group(text, len, t->dataset);
 		t->admits_owner |= documents_opened_mount(text, len, t->dataset);
 	}
 	return 0;
+}
+
+int up_read_access(const struct up *u, struct record_target *targets, size_t count, struct err *err)
+{
+	int r = 0;
+
+	for (size_t i = 0; !r && i < u->document_count; i++)
+		r = examine_document(u, &u->documents[i], targets, count, err);
+	return r;
 }
 
 int up_read_datasets(struct up *u, struct err *err)
@@ -564,8 +574,8 @@ int up_read_datasets(struct up *u, struct err *err)
 			    u->children[UP_OPERATOR].program);
 	if (!r)
 		r = take_lines(u, text, err);
-	for (size_t i = 0; !r && i < u->document_count; i++)
-		r = examine_document(u, &u->documents[i], err);
+	if (!r)
+		r = up_read_access(u, u->record.targets, u->record.target_count, err);
 	(void)mem_free(text);
 	return r;
 }

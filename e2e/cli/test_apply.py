@@ -66,8 +66,12 @@ def test_a_second_dataset_does_not_move_the_first(instance, documents):
     with open(mount / "f", "rb") as held:
         said = apply(instance, documents(second=""), check=1)
         assert f"pid {os.getpid()}" in said and "nothing was changed" in said
-        assert "default/second is added without a mount" in apply(instance, documents(second=""), check=1, prunes=False)
+        assert "run larder mount default/second DIR" in apply(instance, documents(second=""), prunes=False)
         assert held.read() == b"data" and names(instance) == ["first", "second"] and os.listdir(mount) == ["f"]
+    (other := mount.with_name("other")).mkdir()
+    instance.cli("mount", "default/second", other, check=0)
+    assert (other / "f").read_bytes() == b"data"
+    instance.cli("unmount", other, check=0)
     assert f"at {mount}" in apply(instance, documents(second=""))
     assert names(instance) == ["second"] and os.listdir(mount) == ["f"]
 

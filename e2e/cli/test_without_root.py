@@ -112,6 +112,8 @@ def test_the_caller_of_sudo_may_use_the_datasets_and_nothing_more(host, origin, 
     for command in "scrub", "drain", "bench", "down", "upgrade", "apply", "mount data mnt", "pending --orphan all --discard":
         assert "sudo" in larder(ALICE, command, 1), command
     assert "belongs to root" in larder(BOB, "status", 1)
+    said = host.sh(ALICE, "larder doctor")
+    assert "the running instance is root's" in said and "up as root" not in said
 
 
 def test_a_mount_that_could_not_be_unmounted_is_refused(host, origin):

@@ -55,6 +55,12 @@ def test_only_the_option_opens_it_to_all(private, origin, words, readers, writer
         assert can(uid, "touch", private.mount / f"new-{uid}") == (writers == "all users" or str(uid) in (writers or ""))
 
 
+def test_doctor_does_not_blame_the_kernel_for_a_private_mount(private, origin, monkeypatch):
+    monkeypatch.setenv("SUDO_UID", str(CALLER))
+    private.start(s3_dataset(origin.endpoint))
+    assert "idmapped" not in private.cli("doctor", "data", check=0).stdout
+
+
 def test_each_dataset_of_a_file_has_its_own_access(private, origin):
     private.start(s3_dataset(origin.endpoint) + "---\n" + s3_dataset(origin.endpoint, name="shared", extra="  access: {gid: 100}\n"))
     for groups in [], [100]:
