@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "api/browser.h"
 #include "api/dataset_fields.h"
 #include "api/volume.h"
 #include "common/base/clock.h"
@@ -29,8 +30,6 @@
 
 #define RUNS_MAX        8u /* at once */
 #define TENANT_RUNS_MAX 3u /* of those, for one namespace */
-#define RUN_NS          (60 * NS_PER_S)
-#define LONG_RUN_NS     (660 * NS_PER_S) /* for copies, and for commands that end by themselves */
 #define REVIEW_NS       (10 * NS_PER_S)
 #define OUTPUT_MAX      (16u << 20)
 #define PEM_MAX         (64u << 10)
@@ -128,7 +127,7 @@ static int read_all(int fd, int64_t limit_ns, struct output *out, struct err *er
 		if (left_ms <= 0 || poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, (int)left_ms) == 0)
 			return err_set(
 				err, -ETIMEDOUT, "%s",
-				limit_ns == RUN_NS
+				limit_ns == BROWSER_RUN_S * NS_PER_S
 					? "the command took more than a minute; name a smaller directory"
 					: "the command has not finished after 11 minutes; run it again");
 		if (out->len == OUTPUT_MAX)
@@ -193,12 +192,7 @@ static int run_command(const struct browser *b, const struct browser_request *q,
 	if (r)
 		return err_set(err, r, "cannot run larder: %s", err_text(r));
 	bool is_doctor = strcmp(q->argv[1], "doctor") == 0, is_flush = strcmp(q->argv[1], "flush") == 0;
-	r = read_all(from,
-		     is_doctor || is_flush || q->is_copy || strcmp(q->argv[1], "profile") == 0 ||
-				     strcmp(q->argv[1], "load") == 0
-			     ? LONG_RUN_NS
-			     : RUN_NS,
-		     out, err);
+	r = read_all(from, browser_run_seconds(q->argv[1]) * NS_PER_S, out, err);
 	if (r)
 		(void)kill(pid, SIGKILL);
 	while (waitpid(pid, &status, 0) < 0 && errno == EINTR)

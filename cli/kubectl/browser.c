@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/browser.h"
 #include "api/volume.h"
 #include "cli/kubectl/refusal.h"
 #include "common/base/clock.h"
@@ -11,8 +12,7 @@
 #include "common/base/text.h"
 #include "common/base/text_file.h"
 
-#define TIMEOUT_NS      (90 * NS_PER_S)
-#define LONG_TIMEOUT_NS (690 * NS_PER_S)
+#define SPARE_S 30 /* so that the browser's own timeout is reported */
 
 /* Whoever may create it could also run a pod that mounts the namespace's datasets. No other service accepts it. */
 static int create_token(const struct words *w, const struct target *t, char **ret, struct err *err)
@@ -76,14 +76,10 @@ int browser_ask(const struct words *w, const char *home, const struct target *t,
 	CLEANUP(text_wipe) char *request = format_request(t, token, args);
 	CLEANUP(free_str)
 	char *url = mem_printf("/api/v1/namespaces/%s/services/https:" BROWSER_NAME ":443/proxy/run", home);
-	const struct kubectl_call call = {
-		.args = {"create", "--raw", url, "--filename=-"},
-		.input = request,
-		.lasts = true,
-		.timeout_ns = w->verb == VERB_profile || w->verb == VERB_load || w->verb == VERB_flush ||
-					      w->verb == VERB_doctor || words_is_copy(w->verb)
-				      ? LONG_TIMEOUT_NS
-				      : TIMEOUT_NS};
+	const struct kubectl_call call = {.args = {"create", "--raw", url, "--filename=-"},
+					  .input = request,
+					  .lasts = true,
+					  .timeout_ns = (browser_run_seconds(args[0]) + SPARE_S) * NS_PER_S};
 	r = request && url ? kubectl_text(w, &call, &response, err) : -ENOMEM;
 	if (r)
 		return r == -EACCES

@@ -46,6 +46,16 @@ int plugin_list(const struct words *w, const char *resource, const char *namespa
 	return 0;
 }
 
+cJSON *plugin_node_leases(const struct words *w, const cJSON *pods)
+{
+	cJSON *leases = NULL;
+
+	if (!w->given[WORD_NODE] && cJSON_GetArraySize(pods) > 1)
+		(void)!plugin_list(w, "leases.coordination.k8s.io", "kube-node-lease", NULL, NULL, &leases,
+				   NULL);
+	return leases;
+}
+
 const char *plugin_scope(const struct words *w)
 {
 	return w->given[WORD_ALL_NAMESPACES] ? KUBECTL_ALL : w->namespace_;

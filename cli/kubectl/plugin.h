@@ -51,6 +51,9 @@ int plugin_print_json(int status, const cJSON *json);
 MUST_CHECK int plugin_list(const struct words *w, const char *resource, const char *namespace_,
 			   const char *option, const char *value, cJSON **ret, struct err *err);
 
+/* The nodes' leases for pods_choose(); the caller frees them. NULL if @pods offer no choice, or the user may not list leases. */
+cJSON *plugin_node_leases(const struct words *w, const cJSON *pods);
+
 /* Where @w looks for datasets, as a struct kubectl_call has it. */
 const char *plugin_scope(const struct words *w);
 

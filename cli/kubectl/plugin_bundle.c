@@ -148,7 +148,8 @@ static void collect(struct bundle *b)
 		if (!node || json_is(pod, "spec.nodeName", node) || pod_is_of(pod, "larder-master") ||
 		    pod_is_of(pod, "larder-operator"))
 			add_pod(b, pod);
-	const cJSON *any = pods_choose(pods, NULL, NULL, node);
+	CLEANUP(cJSON_Delete) cJSON *leases = plugin_node_leases(b->words, pods);
+	const cJSON *any = pods_choose(pods, NULL, leases, node);
 	if (any)
 		add_output(b, "cluster", "top", ".txt",
 			   plugin_exec(b->home, any, (const char *[]){"top", "--interval=1", NULL}));

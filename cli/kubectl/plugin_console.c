@@ -31,7 +31,14 @@ static int list_pods(struct cluster *c, struct err *err)
 	if (r && r != -EACCES && r != -ENOENT)
 		return r;
 	(void)snprintf(c->home, sizeof c->home, "%s", plugin_home(c->words, driver));
-	return plugin_list(c->words, "pods", c->home, "--selector", PODS_OF_NODES, &c->pods, err);
+	r = plugin_list(c->words, "pods", c->home, "--selector", PODS_OF_NODES, &c->pods, err);
+	if (r)
+		return r;
+	CLEANUP(cJSON_Delete) cJSON *leases = plugin_node_leases(c->words, c->pods);
+	cJSON *first = (cJSON *)(uintptr_t)pods_choose(c->pods, NULL, leases, NULL);
+	if (first) /* the others have their turns after a failure */
+		(void)cJSON_InsertItemInArray(c->pods, 0, cJSON_DetachItemViaPointer(c->pods, first));
+	return 0;
 }
 
 static const cJSON *choose_pod(struct cluster *c)

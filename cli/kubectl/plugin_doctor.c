@@ -180,7 +180,8 @@ static int look(const struct words *w, struct findings *f, struct err *err)
 					  findings_daemon_sets));
 	}
 	look_at_mounts(w, f);
-	const cJSON *pod = pods_choose(pods, NULL, NULL, w->given[WORD_NODE]);
+	CLEANUP(cJSON_Delete) cJSON *leases = plugin_node_leases(w, pods);
+	const cJSON *pod = pods_choose(pods, NULL, leases, w->given[WORD_NODE]);
 	if (pod) {
 		look_at_masters(w, f, pod);
 		look_at_machines(w, f, pods);

@@ -156,11 +156,7 @@ static int run_by_exec(const struct words *w, const char *home, const struct tar
 	if (r)
 		return r;
 	CLEANUP(cJSON_Delete) cJSON *homes = homes_of(w, t);
-	CLEANUP(cJSON_Delete) cJSON *leases = NULL;
-	if (!w->given[WORD_NODE] &&
-	    cJSON_GetArraySize(pods) > 1) /* it needs a right that not all users have */
-		(void)!plugin_list(w, "leases.coordination.k8s.io", "kube-node-lease", NULL, NULL, &leases,
-				   NULL);
+	CLEANUP(cJSON_Delete) cJSON *leases = plugin_node_leases(w, pods);
 	for (unsigned tries = 0; tries < EXEC_TRIES; tries++) {
 		const cJSON *pod = pods_choose(pods, homes, leases, w->given[WORD_NODE]);
 

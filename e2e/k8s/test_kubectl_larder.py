@@ -29,6 +29,7 @@ EXEC_HERE = """#!/bin/sh
 case "$*" in *larder-browser:443/proxy/run*) [ -e {folder}/browser-url ] && exec curl -sSk --data-binary @- "$(cat {folder}/browser-url)";; esac
 [ "$1" = exec ] || exec {kubectl} "$@"
 echo "$@" >>{folder}/execs
+[ -e {folder}/dead-"$4" ] && echo "Error from server: error dialing backend: dial tcp: i/o timeout" >&2 && exit 1
 {kubectl} "$@" 2>&1 | grep forbidden >&2 && exit 1
 while [ "$1" != -- ]; do shift; done
 shift
@@ -255,6 +256,26 @@ def test_ls_runs_on_a_home_or_says_which_right_is_missing(person, pods):
     assert re.fullmatch(r'kubectl larder: ls needs permission .*"ann" cannot create resource "pods/exec" .* "cache"; ask .*\n',
                         person.run("ls", "data", "--node=n1", "--as=ann", "--larder-namespace=cache", status=1)[1])
     assert "ls needs the edit role" in person.run("ls", "data", "--as=ann", "--larder-namespace=cache", status=1)[1]
+
+
+def test_commands_avoid_a_dead_node(person, pods):
+    (dead := pods.with_name("dead-larder-node-n1")).touch()
+    try:
+        assert person.run("ls", "data", "mixed")[0] == "bad\ngood\n"
+    finally:
+        dead.unlink()
+    assert re.findall("larder-node-(n.)", pods.read_text())[-2:] == ["n1", "n0"]
+    leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+    for node, minute in ("n0", "00"), ("n1", "01"):
+        person.kube.make(leases, node, spec={"renewTime": f"2020-01-01T00:{minute}:00.000000Z"})
+    try:
+        for words in ["doctor"], ["top", "-ojson"]:
+            pods.write_text("")
+            person.run(*words)
+            assert re.findall("larder-node-(n.) .* larder top", pods.read_text())[0] == "n1", words
+    finally:
+        for node in "n0", "n1":
+            person.kube.ask("DELETE", f"{leases}/{node}")
 
 
 def test_every_command_takes_a_claim(person, pods):
