@@ -239,6 +239,11 @@ def test_snapshots_are_listed_on_request(origin, instance, browser):
     boxes = browser.run("return [...document.querySelectorAll('#health a, td:not(:empty)')].map((e) => e.getBoundingClientRect())")
     assert all(0 < box["right"] <= 390 and box["height"] < 80 for box in boxes), boxes
 
+    instance.cli("snapshot", "delete", "data", "first", check=0)
+    browser.run("location.hash = '#page=activity'")
+    browser.shows("tr", "Delete snapshot")
+    assert not any("0 files" in row for row in browser.texts("tr") if "Delete snapshot" in row)
+
 
 def top_of(browser, selector):
     return browser.run("return document.querySelector(arguments[0]).getBoundingClientRect().top", selector)
@@ -259,6 +264,7 @@ def test_a_listing_follows_its_dataset_and_old_figures_never_look_live(origin, i
     browser.call("refresh")
     browser.click("Previous")
     browser.shows("#files tr", "000")
+    wait_for("a curve", lambda: browser.texts("polyline.local"), 60)
     browser.run("scrollTo(0, document.body.scrollHeight)")
 
     os.kill(instance.worker_pid(), signal.SIGSTOP)
@@ -272,6 +278,8 @@ def test_a_listing_follows_its_dataset_and_old_figures_never_look_live(origin, i
     finally:
         os.kill(instance.worker_pid(), signal.SIGCONT)
     browser.shows("#health", "No problems")
+    browser.run("location.hash = ''")
+    wait_for("a second curve, after the gap", lambda: len(browser.texts("polyline.local")) >= 2, 60)
 
 
 def test_a_key_for_one_directory_is_led_there(folder, origin, instance, browser):
@@ -282,6 +290,21 @@ def test_a_key_for_one_directory_is_led_there(folder, origin, instance, browser)
     browser.click("default/data")
     browser.click("team/")
     browser.shows("#files tr", "ours")
+
+
+def test_a_limited_key_learns_that_the_masters_are_down(folder, origin, instance, browser):
+    (folder / "keys").write_text("AWS_ACCESS_KEY_ID=tenant\nAWS_SECRET_ACCESS_KEY=tenant-secret\nLARDER_NAMESPACE=default\n")
+    origin.put("f", b"x")
+    instance.start(s3_dataset(origin.endpoint), [*UI, "--ui-keys", folder / "keys"])
+    browser.call("url", url=console_url(instance.output()).replace("//", "//tenant:tenant-secret@"))
+    browser.shows("#health", "No problems")
+    master = int((instance.run / "master.pid").read_text())
+    os.kill(master, signal.SIGSTOP)
+    try:
+        browser.shows(".problem", "masters cannot be reached")
+    finally:
+        os.kill(master, signal.SIGCONT)
+    browser.shows("#health", "No problems")
 
 
 def test_an_outage_is_one_problem_with_its_age_and_next_try(origin, instance, browser):
