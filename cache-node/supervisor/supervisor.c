@@ -23,6 +23,7 @@
 #include "common/base/backoff.h"
 #include "common/base/clock.h"
 #include "common/base/fd.h"
+#include "common/base/hash.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
 #include "common/base/process.h"
@@ -50,6 +51,12 @@ struct holder {
 
 enum { HOLDER_MOUNTER, HOLDER_KEEPER, HOLDERS };
 
+/* Of the local disks that could not be opened at the last look: a hash of each path and its error. */
+struct refusals {
+	uint32_t hashes[MOUNTER_DISKS_MAX];
+	size_t count;
+};
+
 struct supervisor {
 	struct node_config *config;
 	int (*worker_main)(const struct worker_start *start);
@@ -58,6 +65,7 @@ struct supervisor {
 	struct kept kept;
 	int *tier_fds;
 	size_t tier_count;
+	struct refusals refusals;
 	int signal_fd, control_fd;
 	pid_t worker;
 	int64_t closed_ns; /* since then nobody holds the worker's end of the control socket; 0: it serves */
@@ -348,21 +356,37 @@ static int add_local_disk(struct supervisor *s, const char *path, struct err *er
 	return 0;
 }
 
-/* A disk that goes away stays a tier, which fails. */
+/* Adds the refusal to @now. Returns whether @before lacks it. */
+static bool note_refusal(struct refusals *now, const struct refusals *before, const char *path, int error)
+{
+	uint32_t hash = crc32c((uint32_t)error, path, strlen(path));
+
+	now->hashes[now->count++] = hash;
+	for (size_t i = 0; i < before->count; i++)
+		if (before->hashes[i] == hash)
+			return false;
+	return true;
+}
+
+/* A disk that goes away stays a tier, which fails. One that cannot be opened is tried at each look, and logged once. */
 static void add_local_disks(struct supervisor *s)
 {
 	struct mounter_disk disks[MOUNTER_DISKS_MAX];
 	int count = node_config_seeks_disks(s->config)
 			    ? mounter_disks(s->holders[HOLDER_MOUNTER].client, disks)
 			    : 0;
+	const struct refusals before = s->refusals;
 
+	s->refusals.count = 0;
 	for (int i = 0; i < count; i++) {
 		struct err err = {0};
 
-		if (!disks[i].is_offered ||
+		if (!disks[i].is_offered || !node_config_wants_disk(s->config, disks[i].path) ||
 		    node_config_find_disk(s->config, disks[i].path) < s->config->disk_count)
 			continue;
 		int r = add_local_disk(s, disks[i].path, &err);
+		if (r && !note_refusal(&s->refusals, &before, disks[i].path, r))
+			continue;
 		log_write(r ? LOG_WARN : LOG_INFO, r ? "cannot use a local disk" : "using a local disk",
 			  LOG_STR("disk", disks[i].path), LOG_STR("error", r ? err_words(&err, r) : ""),
 			  NULL);
@@ -386,6 +410,19 @@ static void open_missing_disks(struct supervisor *s)
 	}
 	add_local_disks(s);
 	if (s->reloading && s->worker)
+		(void)kill(s->worker, SIGKILL);
+}
+
+/* It keeps its size if a local disk recovers, so that a flapping one restarts no more workers. */
+static void restore_fallback(struct supervisor *s)
+{
+	if (!s->config->shrinks_fallback)
+		return;
+	log_write(LOG_WARN, "all local disks have failed; restarting the worker with the whole fallback disk",
+		  NULL);
+	s->config->shrinks_fallback = false;
+	s->reloading = s->worker != 0;
+	if (s->worker)
 		(void)kill(s->worker, SIGKILL);
 }
 
@@ -460,6 +497,11 @@ static int handle_signal(struct supervisor *s)
 	if (info.ssi_signo == SUPERVISOR_NEW_DISK) {
 		if (!s->stopping)
 			open_missing_disks(s);
+		return -1;
+	}
+	if (info.ssi_signo == SUPERVISOR_DISKS_FAILED) {
+		if (!s->stopping)
+			restore_fallback(s);
 		return -1;
 	}
 	s->stopping = true;
@@ -631,6 +673,7 @@ static int prepare(struct supervisor *s, struct err *err)
 	(void)sigaddset(&signals, SIGINT);
 	(void)sigaddset(&signals, SIGCHLD);
 	(void)sigaddset(&signals, SUPERVISOR_NEW_DISK);
+	(void)sigaddset(&signals, SUPERVISOR_DISKS_FAILED);
 	(void)signal(SIGPIPE, SIG_IGN);
 	if (sigprocmask(SIG_BLOCK, &signals, NULL) < 0)
 		return err_set(err, -errno, "signals: %s", err_text(errno));

@@ -16,7 +16,9 @@
 #include "cache-node/worker/node_config.h"
 #include "common/base/attr.h"
 
-#define SUPERVISOR_NEW_DISK SIGUSR1 /* from the worker: the mounter offers a local disk that is no tier yet */
+/* From the worker. */
+#define SUPERVISOR_NEW_DISK     SIGUSR1 /* the mounter offers a local disk that is no tier yet */
+#define SUPERVISOR_DISKS_FAILED SIGUSR2 /* no local disk works */
 
 #define SUPERVISOR_CANNOT_START 3
 #define SUPERVISOR_OTHER_LAYOUT 4 /* of a supervisor that was to succeed another one, which goes on */

@@ -32,6 +32,7 @@
 #define NOBODY   65534
 #define SESSIONS 200u /* more than one reply to LIST holds */
 #define PEERS    8
+#define BAD_DISK "/mnt/nvme9"
 
 struct mounter {
 	char folder[64], socket[80];
@@ -46,6 +47,7 @@ struct mounter {
 	_Atomic int kept, given, aborted,
 		refusals; /* KEEP, GIVE and ABORT; how many of GIVE are refused first */
 	_Atomic bool tier_gone;
+	_Atomic int bad_opens; /* of BAD_DISK */
 };
 
 static void remove_session(struct mounter *m, const uint8_t *id)
@@ -94,10 +96,20 @@ static void answer(struct mounter *m, const struct mounter_request *q, const int
 		atomic_fetch_add(&m->kept, 1);
 		break;
 	case MOUNTER_TIER_OPEN:
-		r->status = m->tier_gone ? -ENOENT : 0;
+		r->status = m->tier_gone ? -ENOENT : strcmp(q->path, BAD_DISK) == 0 ? -EIO : 0;
+		atomic_fetch_add(&m->bad_opens, r->status == -EIO);
 		if (!r->status)
 			fds[(*count)++] = memfd_create("tier", MFD_CLOEXEC);
 		break;
+	case MOUNTER_DISKS: {
+		static const struct mounter_disk disks[] = {{1, true, "/mnt/nvme0"},
+							    {1, true, "/mnt/nvme1"},
+							    {1, true, BAD_DISK},
+							    {1, true, "/mnt/ssd0"}};
+		fds[*count] = memfd_create("disks", MFD_CLOEXEC);
+		(void)!write(fds[(*count)++], disks, sizeof disks);
+		break;
+	}
 	case MOUNTER_GIVE:
 		r->status = in_count != 2 ? -EINVAL : atomic_fetch_sub(&m->refusals, 1) > 0 ? -EBUSY : 0;
 		if (!r->status)
@@ -408,6 +420,91 @@ static void a_successor_serves_when_the_former_one_has_ended(void **state)
 	fd_close(next_fd);
 }
 
+struct disks_seen {
+	uint64_t count, fallback_bytes;
+};
+
+static int worker_that_tells_disks(const struct worker_start *start)
+{
+	const struct node_config *c = start->config;
+	const struct disks_seen seen = {c->disk_count, node_config_disk_bytes(c, c->disk_count - 1, -1)};
+	sigset_t signals;
+	int number;
+
+	sigemptyset(&signals);
+	sigaddset(&signals, SIGTERM);
+	sigprocmask(SIG_BLOCK, &signals, NULL);
+	(void)!write(told, &seen, sizeof seen);
+	sigwait(&signals, &number);
+	return 0;
+}
+
+static void expect_disks(int fd, uint64_t count, uint64_t fallback_bytes)
+{
+	struct disks_seen seen;
+
+	assert_true(readable(fd, 20000));
+	assert_int_equal(read(fd, &seen, sizeof seen), sizeof seen);
+	assert_int_equal(seen.count, count);
+	assert_int_equal(seen.fallback_bytes, fallback_bytes);
+}
+
+static int parse_with(const struct mounter *m, const char *size, struct node_config *ret)
+{
+	static char line[400]; /* the result borrows from it */
+	char *argv[16] = {};
+	int argc = 0;
+
+	snprintf(
+		line, sizeof line,
+		"larder-node --mounter=%s --state=/none --listen=unix:/none --masters=unix:/none --identity=/none "
+		"--fallback-disk=/cache:1Gi --local-disks=/mnt/nvme* --retired-disk=/mnt/nvme1 --local-disk-size=%s",
+		m->socket, size);
+	for (char *rest = line; rest;)
+		argv[argc++] = strsep(&rest, " ");
+	return node_config_parse(argc, argv, ret);
+}
+
+static void local_disks_follow_the_nodes_own_options_and_the_fallback_returns(void **state)
+{
+	struct mounter *m = *state;
+	struct node_config c;
+	int ends[2], log_fd = memfd_create("log", MFD_CLOEXEC);
+	char log[4096] = "";
+
+	assert_int_equal(parse_with(m, "0Mi", &c), 2);
+	node_config_done(&c);
+	assert_int_equal(parse_with(m, "1Gi", &c), 0);
+	assert_int_equal(pipe2(ends, O_CLOEXEC), 0);
+	pid_t pid = fork();
+	if (pid == 0) {
+		told = ends[1];
+		fd_close(m->stop[1]);
+		(void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+		(void)dup2(log_fd, STDERR_FILENO);
+		_exit(supervisor_run(&c, worker_that_tells_disks));
+	}
+	assert_int_equal(pthread_create(&m->thread, NULL, mounter_main, m), 0);
+	expect_disks(ends[0], 2, 64 << 20);
+
+	int opens = atomic_load(&m->bad_opens);
+	assert_int_equal(kill(pid, SUPERVISOR_NEW_DISK), 0);
+	for (int tries = 0; atomic_load(&m->bad_opens) == opens && tries < 20000; tries++)
+		(void)usleep(1000);
+	assert_true(atomic_load(&m->bad_opens) > opens);
+	assert_int_equal(kill(pid, SUPERVISOR_DISKS_FAILED), 0);
+	expect_disks(ends[0], 2, 1 << 30);
+	stop(pid);
+
+	assert_true(pread(log_fd, log, sizeof log - 1, 0) > 0);
+	const char *first = strstr(log, "cannot use a local disk");
+	assert_true(first && !strstr(first + 1, "cannot use a local disk"));
+	node_config_done(&c);
+	fd_close(log_fd);
+	fd_close(ends[0]);
+	fd_close(ends[1]);
+}
+
 /* What a version that lays it out differently would find; the number is where both memories have it. */
 static void lay_out_as(int fd, uint32_t number)
 {
@@ -472,6 +569,7 @@ int main(void)
 		T(a_successor_serves_when_the_former_one_has_ended),
 		T(a_successor_that_cannot_read_the_memory_of_a_mount_leaves_the_former_one_alone),
 		T(a_successor_that_cannot_read_the_memory_of_the_node_makes_another),
+		T(local_disks_follow_the_nodes_own_options_and_the_fallback_returns),
 #undef T
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,6 +1,7 @@
 #include "cache-node/worker/node_config.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +19,7 @@
 #define MEMORY_LEAST   (16ULL << 20)
 #define FALLBACK_BYTES \
 	(64ULL << 20) /* it stays a tier, so that the cache frees it and its written data stays readable */
+#define LOCAL_DISK_PERCENT 70u
 #define SCRUB_DAYS_DEFAULT 7u
 #define SCRUB_DAYS_MAX     365u
 #define OWN_OPTIONS_MAX    48u
@@ -46,12 +48,35 @@ static const char *parse_disk(const struct daemon_option *o, char *text)
 	return NULL;
 }
 
-static const char *parse_local_disks(const struct daemon_option *o, char *text)
+static const char *parse_local_disk_size(const struct daemon_option *o, char *text)
 {
 	struct node_disk *d = o->to;
 
-	return disk_size_parse(text, &d->bytes_max, &d->percent) ? "must be a size such as 500Gi or 70%"
-								 : NULL;
+	return disk_size_parse(text, &d->bytes_max, &d->percent) || !(d->bytes_max || d->percent)
+		       ? "must be a size above 0, such as 500Gi or 70%"
+		       : NULL;
+}
+
+bool node_config_is_retired(const struct node_config *c, const char *path)
+{
+	for (size_t i = 0; i < c->retired_count; i++)
+		if (strcmp(c->retired_disks[i], path) == 0)
+			return true;
+	return false;
+}
+
+bool node_config_wants_disk(const struct node_config *c, const char *path)
+{
+	return c->local_disks && fnmatch(c->local_disks, path, FNM_PATHNAME) == 0 &&
+	       !node_config_is_retired(c, path);
+}
+
+uint64_t node_config_disk_bytes(const struct node_config *c, size_t i, int dir_fd)
+{
+	const struct node_disk *d = &c->disks[i];
+
+	return d->is_fallback && c->shrinks_fallback ? FALLBACK_BYTES
+						     : disk_size_resolve(d->bytes_max, d->percent, dir_fd);
 }
 
 size_t node_config_find_disk(const struct node_config *c, const char *path)
@@ -79,10 +104,7 @@ int node_config_add_local_disk(struct node_config *c, const char *path)
 	memmove(disks + at + 1, disks + at, (c->disk_count++ - at) * sizeof *disks);
 	disks[at] = c->local_disk;
 	disks[at].path = disks[at].own_path = own;
-	for (struct node_disk *d = disks; d < disks + c->disk_count; d++)
-		if (d->is_fallback)
-			*d = (struct node_disk){
-				.path = d->path, .bytes_max = FALLBACK_BYTES, .is_fallback = true};
+	c->shrinks_fallback = true;
 	return (int)at;
 }
 
@@ -220,6 +242,7 @@ static int parse(const struct daemon_option *own, size_t count, int argc, char *
 	}
 	*ret = (struct node_config){.memory_limit = UINT64_MAX,
 				    .cache = cache_options_default(),
+				    .local_disk = {.percent = LOCAL_DISK_PERCENT},
 				    .uid = RUN_AS_DEFAULT,
 				    .gid = RUN_AS_DEFAULT,
 				    .level = LOG_INFO};
@@ -267,15 +290,15 @@ int node_config_parse(int argc, char **argv, struct node_config *ret)
 		 .parse = parse_chunks, .to = ret},
 		{"kube-node", "NAME", "in a pod: take labels from this Node, and drain while it is cordoned",
 		 .parse = parse_kube_node, .to = ret},
-		{"kube-pod", "NS/NAME",
-		 "with --kube-node: this pod is of the pool on claims, and drains when that shrinks instead",
+		{"kube-pod", "NS/NAME", "with --kube-node: drain when the pool on claims shrinks instead",
 		 .text = &ret->kube_pod},
 		{"capabilities", NULL, "require authorization by the masters for every mount",
 		 .flag = &ret->capabilities},
 		{"disk", "DIR:SIZE", "cache directory and size (repeatable)", .parse = parse_disk, .to = ret},
-		{"local-disks", "SIZE", "also use the disks that larder-mounter offers, with this size",
-		 .parse = parse_local_disks, .to = &ret->local_disk},
-		{"fallback-disk", "DIR:SIZE", "a --disk that shrinks to 64Mi once there is such a local disk",
+		{"local-disks", "PATTERN", "also cache on disks mounted there", .text = &ret->local_disks},
+		{"local-disk-size", "SIZE", "size of the cache on each of those (default: 70%)",
+		 .parse = parse_local_disk_size, .to = &ret->local_disk},
+		{"fallback-disk", "DIR:SIZE", "a --disk that shrinks to 64Mi while such a local disk works",
 		 .parse = parse_disk, .to = ret, .id = true},
 		{"retired-disk", "DIR", "former --disk, whose written data moves to the first (repeatable)",
 		 .parse = parse_retired_disk, .to = ret},

@@ -51,7 +51,10 @@ struct node_config {
 	const char *chunks;      /* the same: where other nodes get manifest chunks */
 	struct node_disk *disks; /* owned */
 	size_t disk_count;
-	struct node_disk local_disk;                 /* the size of each; 0: the node does not look for any */
+	const char *
+		local_disks; /* fnmatch(3) for their mount points; NULL: the node does not look at the machine */
+	struct node_disk local_disk; /* the size of each */
+	bool shrinks_fallback;       /* a local disk was added, and they have not all failed since */
 	const char *retired_disks[NODE_RETIRED_MAX]; /* whose staged data is to be moved */
 	size_t retired_count;
 	uint64_t dram_bytes;   /* 0: no DRAM tier */
@@ -80,10 +83,19 @@ MUST_CHECK int node_config_add_local_disk(struct node_config *c, const char *pat
 /* The index of the disk at @path, or disk_count. */
 size_t node_config_find_disk(const struct node_config *c, const char *path);
 
+/* The size of disk @i, whose directory is @dir_fd. */
+uint64_t node_config_disk_bytes(const struct node_config *c, size_t i, int dir_fd);
+
 static inline bool node_config_seeks_disks(const struct node_config *c)
 {
-	return c->mounter && (c->local_disk.bytes_max || c->local_disk.percent);
+	return c->mounter && c->local_disks;
 }
+
+/* Whether a local disk at @path is to be a tier. The mounter may still offer others, because it is upgraded after the node. */
+bool node_config_wants_disk(const struct node_config *c, const char *path);
+
+/* Whether @path is a --retired-disk. */
+bool node_config_is_retired(const struct node_config *c, const char *path);
 
 /* Bytes of memory that the process may use, without the in-memory tier: its limit, or the machine's. */
 uint64_t node_config_usable_memory(const struct node_config *c);

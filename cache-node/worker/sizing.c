@@ -39,7 +39,7 @@ static uint64_t judge_tiers(struct doctor_report *report, const struct node_conf
 		const struct node_disk *d = &c->disks[i];
 
 		has_local_disk |= d->own_path != nullptr;
-		bytes += disk_size_resolve(d->bytes_max, d->percent, tier_fds[i]);
+		bytes += node_config_disk_bytes(c, i, tier_fds[i]);
 		if (!d->percent && !has_local_disk)
 			doctor_judge_tier(report, d->path, d->bytes_max,
 					  disk_size_resolve(0, 100, tier_fds[i]));
@@ -59,14 +59,30 @@ bool sizing_look(const struct node_config *c, const int *tier_fds, struct mounte
 	judge_limits(report, c);
 	uint64_t cache_bytes = judge_tiers(report, c, tier_fds);
 	for (int i = 0, count = mounter_disks(mounter, disks); i < count; i++) {
+		bool is_wanted = node_config_wants_disk(c, disks[i].path);
+
 		if (node_config_find_disk(c, disks[i].path) < c->disk_count)
 			continue;
-		doctor_judge_unused_disk(report, disks[i].path, disks[i].bytes, disks[i].is_offered,
-					 cache_bytes);
-		has_news |= disks[i].is_offered != 0;
+		doctor_judge_unused_disk(report, disks[i].path, disks[i].bytes, is_wanted, cache_bytes);
+		has_news |= is_wanted && disks[i].is_offered;
 	}
 	doctor_note_sizes(report);
 	return has_news;
+}
+
+bool sizing_needs_fallback(const struct node_config *c, struct cache *cache)
+{
+	bool has_fallback = false;
+
+	for (size_t i = 0; c->shrinks_fallback && i < c->disk_count; i++) {
+		struct cache_tier_stats stats;
+
+		cache_tier_stats_get(cache, i, &stats);
+		if (c->disks[i].own_path && !stats.failed && !stats.read_only)
+			return false;
+		has_fallback |= c->disks[i].is_fallback;
+	}
+	return has_fallback;
 }
 
 void sizing_describe(Larder__V1__NodeStatus *status)

@@ -6,7 +6,6 @@
 #include <sys/file.h>
 #include <sys/statvfs.h>
 
-#include "common/base/disk_size.h"
 #include "common/base/hash.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
@@ -55,14 +54,6 @@ static bool add_other(struct finding *f, int fd, const char *path)
 	return true;
 }
 
-static bool is_retired(const struct node_config *n, const char *path)
-{
-	for (size_t i = 0; i < n->retired_count; i++)
-		if (strcmp(n->retired_disks[i], path) == 0)
-			return true;
-	return false;
-}
-
 /* A disk that is out of reach stays in the record, because it may come back with its data. */
 static void add_former(struct finding *f, const char *path, bool is_recorded)
 {
@@ -87,7 +78,7 @@ static void add_former(struct finding *f, const char *path, bool is_recorded)
 		return;
 	}
 	remember(f, path);
-	if (!is_retired(n, path)) {
+	if (!node_config_is_retired(n, path)) {
 		(void)snprintf(f->stranded->path, sizeof f->stranded->path, "%s", path);
 		f->stranded->fd = fd;
 	}
@@ -128,9 +119,7 @@ static void add_configured(struct finding *f)
 	struct volumes_config *c = f->config;
 
 	c->disk_fd = f->search->state_fd;
-	c->bytes_max = n->disk_count
-			       ? disk_size_resolve(n->disks[0].bytes_max, n->disks[0].percent, c->disk_fd)
-			       : UINT64_MAX;
+	c->bytes_max = n->disk_count ? node_config_disk_bytes(n, 0, c->disk_fd) : UINT64_MAX;
 	c->layout = (struct staging_layout){.gathers = !n->disk_count,
 					    .keep_free_percent =
 						    n->cache.keep_free_max ? 0 : n->cache.keep_free_percent};
@@ -138,7 +127,7 @@ static void add_configured(struct finding *f)
 		int fd = f->search->tier_fds[i];
 		if (fd < 0)
 			continue;
-		uint64_t bytes_max = disk_size_resolve(n->disks[i].bytes_max, n->disks[i].percent, fd);
+		uint64_t bytes_max = node_config_disk_bytes(n, i, fd);
 		if (c->disk_fd == f->search->state_fd) {
 			c->disk_fd = fd;
 			c->bytes_max = bytes_max;

@@ -31,7 +31,6 @@
 #include "cache-node/worker/sizing.h"
 #include "cache-node/worker/staging_places.h"
 #include "common/base/clock.h"
-#include "common/base/disk_size.h"
 #include "common/base/fd.h"
 #include "common/base/log.h"
 #include "common/base/mem.h"
@@ -150,10 +149,8 @@ static int open_cache(struct worker *w, struct err *err)
 			i < c->disk_count
 				? (struct cache_tier_config){.kind = CACHE_TIER_DISK,
 							     .dir_fd = w->start->tier_fds[i],
-							     .bytes_max =
-								     disk_size_resolve(c->disks[i].bytes_max,
-										       c->disks[i].percent,
-										       w->start->tier_fds[i]),
+							     .bytes_max = node_config_disk_bytes(
+								     c, i, w->start->tier_fds[i]),
 							     .name = c->disks[i].path,
 							     .keep_free_percent = c->cache.keep_free_percent,
 							     .keep_free_max = c->cache.keep_free_max}
@@ -484,6 +481,8 @@ static void look_at_machine(const struct worker *w)
 {
 	if (sizing_look(w->start->config, w->start->tier_fds, w->mounter))
 		(void)kill(getppid(), SUPERVISOR_NEW_DISK);
+	if (sizing_needs_fallback(w->start->config, w->cache))
+		(void)kill(getppid(), SUPERVISOR_DISKS_FAILED);
 }
 
 int worker_main(const struct worker_start *start)

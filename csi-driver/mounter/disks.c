@@ -12,7 +12,11 @@
 
 #include "csi-driver/mounter/state.h"
 
+#define OWN_MOUNTS  "/proc/self/mountinfo"
+#define HOST_MOUNTS "/proc/1/mountinfo" /* if the pod has hostPID */
+
 struct survey {
+	const char *pattern;
 	struct mounter_disk disks[MOUNTER_DISKS_MAX];
 	char devices[MOUNTER_DISKS_MAX][24];
 	size_t count;
@@ -68,24 +72,37 @@ static void leave_out(struct survey *s, const char *device, bool even_if_offered
 		s->disks[i].bytes = 0;
 }
 
-/* With a @pattern it adds our own mounts that match, as offered. Without, it adds those of process 1, which is the host's if the
- * pod has hostPID. */
-static void scan(struct survey *s, const char *pattern)
+static void add_if_matching(struct survey *s, const struct disk_mount *d)
 {
-	FILE *table = fopen(pattern ? "/proc/self/mountinfo" : "/proc/1/mountinfo", "re");
+	if (d->is_whole && d->is_writable && !is_volume(d->path) &&
+	    fnmatch(s->pattern, d->path, FNM_PATHNAME) == 0)
+		add(s, "self", d, true);
+}
+
+static void add_of_host(struct survey *s, const struct disk_mount *d)
+{
+	if (d->is_whole && d->is_writable && !is_volume(d->path) && !is_of_system(d->path))
+		add(s, "1", d, false);
+}
+
+/* A pod that has all of a file system could read the cache on it. One that has a directory, as on the kubelet's disk, cannot. */
+static void leave_out_volume(struct survey *s, const struct disk_mount *d)
+{
+	if (is_volume(d->path))
+		leave_out(s, d->device, d->is_whole);
+}
+
+static void scan(struct survey *s, const char *path,
+		 void (*visit)(struct survey *s, const struct disk_mount *d))
+{
+	FILE *table = fopen(path, "re");
 	struct disk_mount d;
 	char *line = nullptr;
 	size_t size = 0;
 
-	while (table && getline(&line, &size, table) > 0) {
-		if (!disk_mount_read(line, &d))
-			continue;
-		if (is_volume(d.path))
-			leave_out(s, d.device, false);
-		else if (d.is_whole &&
-			 (pattern ? fnmatch(pattern, d.path, FNM_PATHNAME) == 0 : !is_of_system(d.path)))
-			add(s, pattern ? "self" : "1", &d, pattern != nullptr);
-	}
+	while (table && getline(&line, &size, table) > 0)
+		if (disk_mount_read(line, &d))
+			visit(s, &d);
 	free(line);
 	if (table)
 		(void)fclose(table);
@@ -123,19 +140,20 @@ static size_t finish(const struct survey *s, struct mounter_disk ret[MOUNTER_DIS
 
 size_t disks_matching(const char *pattern, struct mounter_disk ret[MOUNTER_DISKS_MAX])
 {
-	struct survey s = {};
+	struct survey s = {.pattern = pattern};
 
-	scan(&s, pattern);
+	scan(&s, OWN_MOUNTS, add_if_matching);
 	return finish(&s, ret);
 }
 
 struct tier *disks_add_tier(struct mounter *m, const char *path)
 {
-	struct survey s = {};
+	struct survey s = {.pattern = m->local_disks};
 
 	if (!m->local_disks)
 		return nullptr;
-	scan(&s, m->local_disks);
+	/* Also one that is not offered any more, so that a node can move its written data away. */
+	scan(&s, OWN_MOUNTS, add_if_matching);
 	for (size_t i = 0; i < s.count; i++) {
 		if (strcmp(s.disks[i].path, path) != 0)
 			continue;
@@ -155,12 +173,14 @@ struct tier *disks_add_tier(struct mounter *m, const char *path)
 int list_disks(struct mounter *m, struct exchange *x)
 {
 	struct mounter_disk disks[MOUNTER_DISKS_MAX];
-	struct survey s = {};
+	struct survey s = {.pattern = m->local_disks};
 
 	if (!m->local_disks)
 		return refuse(x, -EPERM, "larder-mounter was started without --local-disks");
-	scan(&s, m->local_disks);
-	scan(&s, nullptr);
+	scan(&s, OWN_MOUNTS, add_if_matching);
+	scan(&s, HOST_MOUNTS, add_of_host);
+	scan(&s, OWN_MOUNTS, leave_out_volume);
+	scan(&s, HOST_MOUNTS, leave_out_volume);
 	leave_out_tiers(&s, m);
 	size_t len = finish(&s, disks) * sizeof *disks;
 	CLEANUP(fd_close) int fd = memfd_create("disks", MFD_CLOEXEC);

@@ -107,7 +107,7 @@ bool disk_mount_read(char *line, struct disk_mount *ret)
 		if (!(fields[i] = strsep(&line, " ")))
 			return false;
 	mountinfo_unescape(fields[4]);
-	*ret = (struct disk_mount){fields[2], fields[4],
-				   strcmp(fields[3], "/") == 0 && strncmp(fields[5], "rw", 2) == 0};
+	*ret = (struct disk_mount){fields[2], fields[4], strcmp(fields[3], "/") == 0,
+				   strncmp(fields[5], "rw", 2) == 0};
 	return path_is_clean(ret->path, MOUNTER_PATH_MAX);
 }

@@ -82,8 +82,9 @@ static bool serve_peer(struct server *s, int peer, size_t client)
 		.client = client, .peer = peer, .request = request, .fds = fds, .fd_count = count};
 	exchange_run(s->m, x);
 	/* Nothing is kept when a client first starts, and a new mounter is asked until it has been refilled.
-	 * A claim is asked for until its pod has started. */
+	 * A claim is asked for until its pod has started, and a local disk until it opens; the node logs that. */
 	if (x->reply.status && x->reply.status != -ENOMEDIUM &&
+	    !(request->op == MOUNTER_TIER_OPEN && x->reply.status != -EPERM) &&
 	    !(request->op == MOUNTER_FETCH && (x->reply.status == -ENOENT || x->reply.status == -ENODATA)))
 		log_write(LOG_WARN, "request refused", LOG_INT("client", x->client),
 			  LOG_INT("op", request->op), LOG_INT("status", x->reply.status),

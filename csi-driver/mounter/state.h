@@ -171,8 +171,8 @@ MUST_CHECK bool mark_read(char *line, uid_t owner, struct marked_mount *ret);
 void mountinfo_unescape(char *text);
 
 struct disk_mount {
-	const char *device, *path; /* into the line; the former is MAJOR:MINOR */
-	bool is_whole;             /* all of the file system, and writable */
+	const char *device, *path;  /* into the line; the former is MAJOR:MINOR */
+	bool is_whole, is_writable; /* the former: all of the file system */
 };
 
 /* Reads a line of mountinfo, which it takes apart. False: not a mount of ext4 or XFS. */

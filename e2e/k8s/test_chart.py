@@ -197,7 +197,8 @@ def test_each_platform_finds_its_local_disks_on_any_instance_type(helm, platform
     assert "instance-type" not in json.dumps(pods)
     for pool in "", "-gpu":
         mounter, node = (pods[f"larder-{name}{pool}"]["spec"]["containers"][0] for name in ("mounter", "node"))
-        assert f"--local-disks={pattern}" in mounter["args"] and {"--local-disks=70%", "--keep-free=20"} <= set(node["args"])
+        assert f"--local-disks={pattern}" in mounter["args"] and {"--local-disk-size=70%", "--keep-free=20"} <= set(node["args"])
+        assert f"--local-disks={pattern}" in node["args"]
         assert {"name": "local-disks", "mountPath": parent, "mountPropagation": "HostToContainer"} in mounter["volumeMounts"]
         assert any(re.fullmatch("--fallback-disk=/.*:50%", word) for word in node["args"])
         assert ("--memory=6144Mi" in node["args"]) == bool(pool)

@@ -9,12 +9,13 @@ import json
 import re
 import socket
 import ssl
+import sys
 
 import pytest
 
 from harness import own_folder
 from installed import HERE, LONG, claim, larder, pod, wait_for
-from lifecycle import CHART, WAIT, dataset, own_cluster, own_store, uninstall
+from lifecycle import CHART, WAIT, dataset, mount_disk, own_cluster, own_store, staged_files, uninstall
 from network_policies import enforced
 from volumes import Minio
 
@@ -24,11 +25,6 @@ SMALL, LARGE = "n1", "n2"
 CACHE, LOCAL = "/var/lib/larder/cache", ["/mnt/nvme0", "/mnt/nvme1"]
 VALUES = {"master": {"replicas": 1}, "operator": {"replicas": 1}, "node": {"maxUnavailable": "100%"}, "browser": {"enabled": False},
           "s3": {"enabled": True, "generateCertificate": True, "namespaces": ["tenant"]}}
-
-
-def mount_disk(cluster, node, path, mebibytes):
-    image = cluster.run / f"nodes/{node}/{path.replace('/', '-')}.ext4"
-    cluster.inside(node, "sh", "-c", f"mkfs.ext4 -q -m0 {image} {mebibytes}M && mkdir -p {path} && mount -o loop {image} {path}")
 
 
 def helm(cluster, command, *words, **more):
@@ -96,6 +92,39 @@ def test_an_upgrade_adds_local_disks_and_keeps_written_data(cluster, space):
     assert all(190 < found[path] <= 224 for path in LOCAL) and found[CACHE] == 64
     assert list(tiers(cluster.home.get(f"cachenode/{SMALL}"))) == [CACHE]
     assert space.sh("writer", "cat /data/note") == "kept\n"
+
+
+def test_a_disk_is_either_a_cache_or_a_persistent_volume(cluster):
+    def volume(path):
+        here = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "In", "values": [LARGE]}]}
+        return json.dumps({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "disk"}, "spec": {
+            "capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "storageClassName": "other", "local": {"path": path},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [here]}}}})
+
+    for path in LOCAL[0], "/mnt/nvme7/":
+        assert "matches node.localDisks" in cluster.kubectl("create", "-f-", text=volume(path), check=False)
+    cluster.kubectl("create", "--dry-run=server", "-f-", text=volume(f"{LOCAL[0]}/directory"))
+    cluster.kubectl("create", "-f-", text=volume("/mnt/ssd0"))
+    assert "the disk of PersistentVolume disk" in helm(cluster, "upgrade", "--set=node.localDisks=/mnt/*", check=False)
+    cluster.kubectl("delete", "pv/disk")
+
+
+def test_neither_an_upgrade_nor_a_rollback_leaves_written_data_on_local_disks(cluster, space):
+    sums = space.sh("writer", "cd /data; for i in $(seq 8); do head -c 1000000 /dev/urandom >$i; sync $i; done; md5sum ?")
+    assert staged_files(cluster, LARGE, *LOCAL)
+    for pattern in "", LOCAL[0]:
+        assert "add it to node.retiredDisks" in helm(cluster, "upgrade", f"--set=node.localDisks={pattern}", check=False)
+    cluster.command("helm", "rollback", "larder", "-n", "larder", *WAIT)
+    cluster.settle()
+    assert not staged_files(cluster, LARGE, *LOCAL)
+    cluster.home.until(f"cachenode/{LARGE}", lambda found: list(tiers(found)) == [CACHE])
+    space.apply(pod("reader", claim("notes"), SMALL))
+    space.wait("pod/reader")
+    assert space.sh("reader", "cd /data; md5sum ?") == sums
+    space.sh("writer", "rm /data/?")
+    helm(cluster, "upgrade", *WAIT)
+    cluster.settle()
+    cluster.home.until(f"cachenode/{LARGE}", lambda found: list(tiers(found)) == [*LOCAL, CACHE])
 
 
 def test_full_caches_leave_room_and_evict_no_pod(cluster, space):
@@ -180,6 +209,15 @@ def test_an_installation_from_before_keeps_its_sizes(cluster):
     manifests = helm(cluster, "upgrade", "--dry-run=server")
     assert f"disk={CACHE}:20480Mi" in manifests and "--memory-limit=4096Mi" in manifests
     assert "768Mi" not in manifests and "sizes-follow-nodes" not in manifests
+
+
+def test_the_root_disk_takes_over_from_failed_local_disks(cluster):
+    shut_down = f"import fcntl, os; fcntl.ioctl(os.open('{LOCAL[0]}', os.O_RDONLY), 0x8004587D, bytes([2, 0, 0, 0]))"  # FS_IOC_SHUTDOWN
+    mount_disk(cluster, SMALL, LOCAL[0], 320)
+    cluster.home.until(f"cachenode/{SMALL}", lambda found: tiers(found).get(CACHE) == 64)
+    cluster.inside(SMALL, sys.executable, "-c", shut_down)
+    cluster.home.until(f"cachenode/{SMALL}", lambda found: list(tiers(found)) == [CACHE] and tiers(found)[CACHE] > 100)
+    cluster.inside(SMALL, "umount", "-l", LOCAL[0])
 
 
 def test_the_uninstall_empties_the_local_disks(cluster, space):

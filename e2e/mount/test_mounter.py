@@ -22,7 +22,7 @@ REQUEST = struct.Struct("=IIQ16sQQII4096s4096s")
 REPLY = struct.Struct("=IiQQ4096s256s2048s")
 MOUNT, UNMOUNT, ABORT, BACKING_OPEN, BACKING_CLOSE, TIER_OPEN, ROOT_OPEN = 2, 3, 4, 5, 6, 7, 8
 KEEP, FETCH, LIST, GIVE = 9, 10, 11, 17
-BIND, UNBIND, STAGE, UNSTAGE, LISTEN, BIND_AGAIN = 12, 13, 14, 15, 16, 19
+BIND, UNBIND, STAGE, UNSTAGE, LISTEN, BIND_AGAIN, DISKS = 12, 13, 14, 15, 16, 19, 27
 NOEXEC, LAZY, TIER_DRAM, REPLACE = 2, 4, 8, 16
 CLOSING_MAX = 32  # as csi-driver/mounter/state.h
 
@@ -210,6 +210,25 @@ def test_the_mount_point_of_an_unmounted_local_disk_is_no_tier(mounter):
         assert mounter.alice.call(TIER_OPEN, path=disk)[0] == -errno.EPERM
         assert list(disk.iterdir()) == []
         (mounter.folder / "image").unlink()
+
+
+@pytest.mark.parametrize("source, option, is_offered", [("", "rw", False), ("", "ro", False), ("lost+found", "rw", True)])
+def test_a_disk_that_a_pod_has_whole_is_not_offered(mounter, source, option, is_offered):
+    def offered():
+        status, _, text, (fd,) = mounter.alice.call(DISKS)
+        assert status == 0, text
+        with open(fd, "rb") as listed:
+            listed.seek(0)
+            return [path.rstrip(b"\0") for _, is_ours, path in struct.iter_unpack("=QQ256s", listed.read()) if is_ours]
+
+    (volume := mounter.folder / "pods/uid/volumes/kubernetes.io~local-volume/one").mkdir(parents=True)
+    with local_disk(mounter.folder) as disk:
+        assert offered() == [bytes(disk)]
+        subprocess.run(["mount", "-o", f"bind,{option}", disk / source, volume], check=True)
+        try:
+            assert offered() == [bytes(disk)] * is_offered
+        finally:
+            subprocess.run(["umount", volume], check=True)
 
 
 def tier_file(mounter, name, content=b"cached bytes", uid=NODE_UID, mode=0o400):

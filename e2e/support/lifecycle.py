@@ -47,6 +47,16 @@ def dataset(store, name, prefix, **spec):
     return larder("Dataset", name, sources=[source], **spec)
 
 
+def mount_disk(cluster, node, path, mebibytes):
+    image = cluster.run / f"nodes/{node}/{path.replace('/', '-')}.ext4"
+    cluster.inside(node, "sh", "-c", f"mkfs.ext4 -q -m0 {image} {mebibytes}M && mkdir -p {path} && mount -o loop {image} {path}")
+
+
+def staged_files(cluster, node, *disks):
+    found = cluster.inside(node, "find", *disks, "-ignore_readdir_race", "-path", "*/staging/*", "-type", "f", "-size", "+0", check=None)
+    return [line for line in found.splitlines() if line.startswith("/")]
+
+
 def pod_uids(cluster):
     """Of Larder's pods that are not terminating."""
     pods = cluster.home.all("pods", "-lapp.kubernetes.io/part-of=larder")

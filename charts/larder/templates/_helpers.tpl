@@ -160,6 +160,11 @@ ports:
 {{ regexReplaceAll `/[^/]*\*.*$` (.localDisks | default "") "" }}
 {{- end }}
 
+{{/* POOL: a regular expression for the mount points of its local disks. */}}
+{{- define "larder.localDisksRegex" -}}
+^{{ .localDisks | default "" | replace "." "[.]" | replace "*" "[^/]*" }}/?$
+{{- end }}
+
 {{/* The size of a disk, for --disk. */}}
 {{- define "larder.diskSize" -}}
 {{ if hasSuffix "%" . }}{{ . }}{{ else }}{{ include "larder.mebibytes" . }}Mi{{ end }}

@@ -52,6 +52,19 @@ spec: {policyName: {{ index . 1 }}, validationActions: [Deny]}
 - message: a volume with an overlay is writable; use the access mode ReadWriteMany
   expression: "!has(object.spec.csi.volumeAttributes.overlay) || object.spec.accessModes[0] != 'ReadOnlyMany'"
 `)) }}
+{{- $local := list }}
+{{- range include "larder.pools" . | fromJsonArray }}
+{{- if .localDisks }}{{ $local = append $local (include "larder.localDisksRegex" .) }}{{ end }}
+{{- end }}
+{{- with $local }}
+{{- include "larder.requestPolicy" (list $ "larder-local-disks"
+  `{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [persistentvolumes]}`
+  "object.spec.?volumeMode.orValue('') != 'Block'" (printf `
+- message: this path matches node.localDisks of Larder's chart, so the volume's pods could read its cache; change one of the two
+  expression: >-
+    !object.spec.?local.?path.orValue(object.spec.?hostPath.?path.orValue('')).matches(%s)
+` (uniq . | join "|" | squote))) }}
+{{- end }}
 {{- $pods := `{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [pods]}` }}
 {{- include "larder.requestPolicy" (list . "larder-inline-volumes" $pods
   "object.spec.?volumes.orValue([]).exists(v, v.?csi.?driver.orValue('') == 'csi.larder.dev')" (print (printf `

@@ -152,7 +152,8 @@ kind: DaemonSet
             {{- range $node.disks }}
             - {{ printf "--%sdisk=%s:%s" (and .isFallback $node.localDisks | empty | ternary "" "fallback-") .path (include "larder.diskSize" .size) | quote }}
             {{- end }}
-            - --local-disks={{ include "larder.diskSize" ($node.localDiskSize | default "70%") }}
+            - {{ print "--local-disks=" ($node.localDisks | default "") | quote }}
+            - --local-disk-size={{ include "larder.diskSize" ($node.localDiskSize | default "70%") }}
             {{- range $node.retiredDisks }}
             - {{ print "--retired-disk=" . | quote }}
             {{- end }}

@@ -58,7 +58,7 @@
 {{- range $pool.disks }}{{ $paths = append $paths .path }}{{ end }}
 {{- /* preflight.yaml checks the disks that the pool has had; this is for a node that changes pool. */}}
 {{- $paths = concat $paths $pool.installedPaths }}
-{{- $local := printf "^%s$" ($pool.localDisks | default "" | replace "." `\.` | replace "*" "[^/]*") }}
+{{- $local := include "larder.localDisksRegex" $pool }}
 {{- range $status.tiers }}
 {{- if and (eq .kind "NVMe") (ne .state "Failed") (not (has .name $paths)) (not (regexMatch $local .name)) }}
 {{- fail (printf "%s on node %s may hold written data; add it to %s.retiredDisks, so that Larder moves that data"

@@ -36,6 +36,14 @@
 {{- if has $parent (concat $paths ($pool.fileRoots | default list) ($pool.writableFileRoots | default list)) }}
 {{- fail (printf "%s is the directory of %s.localDisks, so it cannot also be a disk or a file root" $parent $key) }}
 {{- end }}
+{{- $local := include "larder.localDisksRegex" $pool }}
+{{- range (lookup "v1" "PersistentVolume" "" "").items }}
+{{- $path := dig "local" "path" (dig "hostPath" "path" "" .spec) .spec }}
+{{- if and (ne (.spec.volumeMode | default "") "Block") (regexMatch $local $path) }}
+{{- fail (printf "%s.localDisks matches %s, the disk of PersistentVolume %s, whose pods could read the cache; choose another pattern"
+      $key $path .metadata.name) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- $mounter := lookup "apps/v1" "DaemonSet" $.Release.Namespace (list "larder-mounter" $pool.name | compact | join "-") }}
 {{- range $volume := dig "spec" "template" "spec" "volumes" list $mounter }}
