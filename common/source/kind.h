@@ -113,6 +113,8 @@ struct source {
 	_Atomic uint64_t request_bytes; /* what it says */
 	_Atomic unsigned doublings;     /* the same */
 	_Atomic bool far;               /* the same */
+	_Atomic bool
+		wants_large_reads; /* set by the kind: whatever the pace, the store pays much for each request */
 	struct source_notice
 		*notices; /* guarded by lock; owned, one of each kind, or NULL before the first */
 	uint64_t noticed[SOURCE_NOTICE_KINDS]; /* the same; counts of the latest listing alone */

@@ -343,6 +343,8 @@ uint64_t source_round_trip_bytes(const struct source *s)
 
 uint64_t source_request_bytes(const struct source *s)
 {
+	if (atomic_load(&s->wants_large_reads))
+		return SOURCE_REQUEST_MAX;
 	return MIN(source_round_trip_bytes(s) << atomic_load(&s->doublings), SOURCE_REQUEST_MAX);
 }
 
@@ -350,7 +352,7 @@ uint32_t source_reads_beside(const struct source *s)
 {
 	enum { LEAST = 2, MOST = 16 }; /* one is under way while another ends; more would be tiny */
 
-	if (s->costly_requests)
+	if (s->costly_requests || atomic_load(&s->wants_large_reads))
 		return MAX(s->shard_count, (uint32_t)LEAST);
 	if (!atomic_load(&s->far))
 		return LEAST;

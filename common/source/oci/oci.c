@@ -98,8 +98,10 @@ static int read_head(const struct web_op *op, struct web_fetch *f)
 	return rc;
 }
 
-static void remember_url(struct web_op *op, const struct web_fetch *f)
+/* A registry that sends a blob itself spends as much on each request as on 4 MiB of it. */
+static void learn_location(struct web_op *op, const struct web_fetch *f)
 {
+	atomic_store(&op->base.source->primary->wants_large_reads, rest_at_endpoint(f));
 	if (f->step == AT_REGISTRY && !rest_at_endpoint(f))
 		download_urls_set(urls_of(op), op, f->url);
 }
@@ -150,7 +152,7 @@ static const struct rest_kind oci = {
 	.web = {.request = read_request,
 		.sign = registry_sign,
 		.read_head = read_head,
-		.learn = remember_url,
+		.learn = learn_location,
 		.refused = read_refused,
 		.list = registry_list,
 		.join = expect_checksum,
