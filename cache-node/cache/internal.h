@@ -46,6 +46,13 @@ struct dataset_counters {
 		tier_kinds; /* a bit for each enum cache_tier_kind that its objects may lie on; 0: any */
 };
 
+/* An object that has failed its listed checksum (fill/rejection.h). */
+struct rejection {
+	_Atomic uint64_t key; /* the first bytes of its id; 0: none */
+	_Atomic int64_t retry_ns,
+		pause_ns; /* when it may be fetched again (CLOCK_MONOTONIC), and after which pause */
+};
+
 struct cache_hooks {
 	void (*file_dropped)(struct cache_object *o); /* its cache file is gone; under object.lock */
 	void (*refetch)(struct cache_object *o);      /* cached bytes were lost; under no lock */
@@ -65,8 +72,7 @@ struct cache {
 	struct shuffled_rows *shuffled_rows;
 	struct guesses *guesses;
 	struct prefetch_observer *prefetch_observer;
-	_Atomic uint64_t
-		rejected[1024]; /* the first bytes of the ids of objects that failed their listed checksum */
+	struct rejection rejected[1024];
 	const struct cache_hooks *hooks;
 	struct cache_remote local_stripes; /* serves files that are split (fill/split.c) */
 	struct cache_config config;        /* without its tiers */

@@ -9,7 +9,6 @@
 #include "cache-node/cache/evict/evictor.h"
 #include "cache-node/cache/fill/scheduler.h"
 #include "cache-node/cache/table/ledger.h"
-#include "cache-node/cache/table/guesses.h"
 #include "cache-node/cache/table/sampler.h"
 #include "cache-node/cache/table/weights.h"
 
@@ -66,15 +65,6 @@ void cache_group_stats_get(struct cache *c, uint32_t group, struct cache_group_s
 	CHECK(group < CACHE_GROUPS_MAX);
 	struct share_group g = share_group_get(&c->storage.shares, (uint16_t)group);
 	*ret = (struct cache_group_stats){.bytes = g.used, .floor = g.floor};
-}
-
-void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes)
-{
-	sampler_record(o, offset, bytes, 0);
-	guesses_note_read(o, bytes);
-	(void)atomic_fetch_add(&o->read_here, bytes);
-	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].direct_bytes, bytes);
-	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }
 
 void cache_count_as_benchmark(struct cache_object *o, bool enabled)

@@ -9,6 +9,7 @@ import pytest
 from cgroup import memory_group
 from harness import random_bytes, s3_dataset, wait_for
 from test_prefetch import KINDS, MIB, NEVER, SEED, fetched
+from test_read_costs import forget, resident, sealed_file
 
 pytestmark = pytest.mark.long
 SIZE = 32 * MIB
@@ -96,6 +97,41 @@ def test_a_model_larger_than_the_memory_loads_without_a_kill(origin, instance, d
         assert fetched_in_the_end(origin, instance) < 1.5 * len(names) * SIZE
         assert group.oom_kills() == 0
         instance.end()
+
+
+def test_mapped_shards_get_their_pages_as_they_arrive_and_survive_a_kill(origin, instance, data):
+    names = [f"model-{i:05}-of-00012.safetensors" for i in range(1, 13)]
+    origin.put(names[0], data)
+    for name in names[1:]:
+        os.link(origin.root / "bucket" / names[0], origin.root / "bucket" / name)
+    instance.start(s3_dataset(origin.endpoint), ["--without", "hedging"])
+    with contextlib.ExitStack() as stack:
+        files = [stack.enter_context(open(instance.mount / name, "rb")) for name in names]
+        maps = [stack.enter_context(mmap.mmap(f.fileno(), 0, access=mmap.ACCESS_COPY)) for f in files]
+        assert all(m[:100] == data[:100] for m in maps)
+        assert instance.metric("larder_fuse_stored_bytes_total") == 0
+        for name in names[1:]:
+            origin.fault(match=name, delay_ms=200)
+        assert maps[0][:] == data
+        wait_for("more than was read", lambda: instance.metric("larder_dataset_read_bytes_total") > 2 * SIZE)
+        assert instance.metric("larder_fuse_stored_bytes_total") > 0
+        origin.heal()
+        instance.kill_worker()
+        assert [name for name, m in zip(names, maps, strict=True) if m[:] != data] == []
+
+
+def test_a_cached_shard_is_read_into_memory_for_its_tensors_and_not_for_its_header(origin, instance, data):
+    path = start(origin, instance, data)[0]
+    instance.cli("load", f"data:/{SHARDS[0]}", check=0)
+    cached = sealed_file(instance)
+    forget(cached)
+    with open(path, "rb", 0) as f:
+        if not instance.metric("larder_opens_total", mode="passthrough") or resident(cached):
+            pytest.skip("this needs passthrough, and a cache on a disk")
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        assert f.read(30000) == data[:30000] and resident(cached) < SIZE // 4
+        offsets = iter(range(SIZE // 4, SIZE, MIB // 2))
+        wait_for("the rest", lambda: os.pread(f.fileno(), MIB // 2, next(offsets, 0)) and resident(cached) == SIZE)
 
 
 def test_one_tensor_costs_at_most_32_times_its_size(origin, instance):

@@ -63,6 +63,7 @@ def test_what_cannot_be_shown_is_refused_and_damage_is_not_served(registry, inst
     damaged = {"small": registry.layer(b"small", "small"), "large": registry.layer(WEIGHTS * 7, "large"),
                "packed": registry.layer(tar_of({"packed": WEIGHTS}))}
     digest = registry.push("v1", *damaged.values())
+    intact = dict(registry.objects)
     for layer in damaged.values():
         content = bytearray(registry.objects[layer["digest"]])
         content[len(content) // 2] ^= 1
@@ -89,6 +90,11 @@ def test_what_cannot_be_shown_is_refused_and_damage_is_not_served(registry, inst
         return {error["key"].partition("/")[0] for error in failing if "checksum" in error["message"]}
 
     wait_for("status to name each damaged layer", lambda: reported() == {layer["digest"] for layer in damaged.values()})
+
+    registry.objects.update(intact)
+    for name, content in {"small": b"small", "large": WEIGHTS * 7, "packed": WEIGHTS}.items():
+        wait_for(f"the repair of {name} to be noticed", lambda name=name: not fails(name))
+        assert (instance.mount / name).read_bytes() == content
 
     def refusal(*layers, **more):
         registry.push("v1", *layers, **more)

@@ -8,10 +8,14 @@
 #include "cache-node/cache/evict/mover.h"
 #include "cache-node/cache/fill/fetch.h"
 #include "cache-node/cache/fill/seal.h"
+#include "cache-node/cache/fill/turns.h"
+#include "cache-node/cache/table/guesses.h"
 #include "cache-node/cache/table/ledger.h"
+#include "cache-node/cache/table/sampler.h"
 #include "cache-node/storage/uncached.h"
 #include "common/base/clock.h"
 #include "common/base/lock.h"
+#include "common/base/mem.h"
 #include "common/source/connections.h"
 
 #define VERIFY_INLINE (UINT64_C(16) << 20) /* larger objects are verified in the background */
@@ -31,27 +35,40 @@ static int verify(struct cache_object *o, struct body *b, uint64_t first, uint64
 	return r;
 }
 
-/* In turns, so that a huge one holds up no seal. */
-static void verify_run(struct work_item *job)
+struct verification {
+	struct turns turns;
+	struct cache_object *object; /* counted, as is the body */
+	struct body *body;
+	atomic_bool has_failed;
+};
+
+static bool verify_range(struct turns *t, uint64_t first, uint64_t end)
 {
-	struct cache_object *o = LIST_ENTRY(job, struct cache_object, verify);
-	struct cache *c = o->cache;
-	struct body *b = o->verifying;
-	uint64_t end = MIN(o->verified + VERIFY_INLINE / SIDECAR_BLOCK_BYTES, b->blocks);
-	int r = atomic_load(&c->quit) ? -ECANCELED : verify(o, b, o->verified, end);
+	struct verification *v = CONTAINER_OF(t, struct verification, turns);
+	struct cache_object *o = v->object;
+
+	if (atomic_load(&o->cache->quit) || verify(o, v->body, first, end) != 0)
+		v->has_failed = true;
 	if (atomic_load(&o->moved))
-		uncached_drop(b, o->verified * SIDECAR_BLOCK_BYTES, VERIFY_INLINE);
-	o->verified = end;
-	if (r == 0 && end < b->blocks) {
-		seal_queue(c, b, job);
-		return;
-	}
+		uncached_drop(v->body, first * SIDECAR_BLOCK_BYTES, (end - first) * SIDECAR_BLOCK_BYTES);
+	return !v->has_failed;
+}
+
+/* The last block makes the body trusted, so it comes after all others. */
+static void end_verification(struct turns *t)
+{
+	struct verification *v = CONTAINER_OF(t, struct verification, turns);
+	struct cache_object *o = v->object;
+	struct cache *c = o->cache;
+	bool is_right = !v->has_failed && verify_range(t, t->blocks, v->body->blocks);
+
 	(void)pthread_mutex_lock(&o->lock);
-	o->verifying = NULL;
+	o->is_verifying = false;
 	(void)pthread_mutex_unlock(&o->lock);
-	if (r == 0 && c->config.sealed)
+	if (is_right && c->config.sealed)
 		c->config.sealed(c->config.ctx, &o->id);
-	(void)body_unref(b);
+	(void)body_unref(v->body);
+	(void)mem_free(v);
 	(void)cache_put(o);
 	(void)atomic_fetch_sub(&c->scheduler->sealing, 1);
 }
@@ -60,16 +77,16 @@ static void verify_run(struct work_item *job)
 static int verify_later(struct cache_object *o, struct body *b)
 {
 	(void)pthread_mutex_lock(&o->lock);
-	bool start = !o->verifying;
-	if (start)
-		o->verifying = body_ref(b);
+	struct verification *v = o->is_verifying ? NULL : mem_calloc(1, sizeof *v);
+	o->is_verifying |= v != NULL;
 	(void)pthread_mutex_unlock(&o->lock);
-	if (start) {
-		(void)cache_ref(o);
+	if (v) {
+		v->turns = (struct turns){
+			.blocks = b->blocks - 1, .run = verify_range, .done = end_verification};
+		v->object = cache_ref(o);
+		v->body = body_ref(b);
 		(void)atomic_fetch_add(&o->cache->scheduler->sealing, 1);
-		o->verified = 0;
-		o->verify.run = verify_run;
-		seal_queue(o->cache, b, &o->verify);
+		turns_start(&v->turns, o->cache, b);
 	}
 	return -EAGAIN;
 }
@@ -108,6 +125,15 @@ int cache_object_file(struct cache_object *o)
 	int fd = body_file(b);
 	(void)pthread_mutex_unlock(&o->file_lock);
 	return fd == -ENOENT || tier_blames(fd) ? -EAGAIN : fd; /* reads by blocks find out what is left */
+}
+
+void cache_count_direct_read(struct cache_object *o, uint64_t offset, uint64_t bytes)
+{
+	sampler_record(o, offset, bytes, 0);
+	guesses_note_read(o, bytes);
+	(void)atomic_fetch_add(&o->read_here, bytes);
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].direct_bytes, bytes);
+	(void)atomic_fetch_add(&o->cache->datasets[o->dataset].local_bytes, bytes);
 }
 
 void cache_open(struct cache_object *o)

@@ -11,8 +11,6 @@
 #include "common/base/mem.h"
 #include "common/base/uring_offer.h"
 
-#define SEALERS_MAX 16u /* of one disk */
-
 static int writer_start(struct scheduler *s, struct writer *w)
 {
 	int r = s->uring ? io_new(IO_URING, "cache-writer", &w->io) : -ENOSYS;

@@ -11,6 +11,7 @@
 
 #define DISKS_MAX    32u /* tiers beyond this number share the threads of the first ones */
 #define WRITERS_MAX  8u  /* of one disk */
+#define SEALERS_MAX  16u /* the same */
 #define PACK_WRITERS 2u  /* the first writers of a disk, which also take its small objects */
 /* Each of those writers has two packs that only it appends to. */
 static_assert(2 * PACK_WRITERS == PACK_ENDS, "two packs for each writer");

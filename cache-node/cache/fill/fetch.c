@@ -4,9 +4,11 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/cache/fill/feed.h"
 #include "cache-node/cache/fill/long_request.h"
 #include "cache-node/cache/fill/move.h"
 #include "cache-node/cache/fill/op.h"
+#include "cache-node/cache/fill/rejection.h"
 #include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/sampler.h"
@@ -80,7 +82,8 @@ static void segment_to_writer(struct op *op, struct segment *s)
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	if (!s->exact) {
 		plan_here(o->plan, s->offset / SIDECAR_BLOCK_BYTES, segment_blocks(s));
-		segment_arrived(s);
+		if (!feed_offer(s))
+			segment_arrived(s);
 	}
 	if (streamed)
 		segment_unref(s);
@@ -502,6 +505,8 @@ static struct op *op_new(struct cache_object *o, const struct plan_span *span, u
 	op->moves = move_allowed(o);
 	op->workload = o->workload;
 	op->route = o->route;
+	if (object_fails_checksum(o)) /* other nodes may have cached the damaged bytes */
+		op->route.remote = NULL;
 	op->reroutes = c->scheduler->reroutes;
 	op->span = *span;
 	op->of_job = op->route.for_job = is_for_job(o, span, from, to);

@@ -9,10 +9,10 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
-#include "cache-node/cache/fill/seal.h"
 #include "cache-node/cache/fill/mount_stream.h"
 #include "cache-node/cache/fill/move.h"
 #include "cache-node/cache/fill/prefetcher.h"
+#include "cache-node/cache/fill/rejection.h"
 #include "cache-node/cache/table/guesses.h"
 #include "cache-node/cache/table/ledger.h"
 #include "cache-node/cache/table/libraries.h"
@@ -535,6 +535,7 @@ static bool refuses_read(struct cache_object *o, struct cache_read *r)
 
 	if (!object_fails_checksum(o))
 		return false;
+	rejection_retry(o);
 	r->done(r, object_report_checksum(o, &err), NULL, 0, &err);
 	return true;
 }

@@ -5,9 +5,11 @@
 #include <stdatomic.h>
 #include <string.h>
 
+#include "cache-node/cache/fill/feed.h"
 #include "cache-node/cache/fill/fetch.h"
+#include "cache-node/cache/fill/rejection.h"
+#include "cache-node/cache/fill/turns.h"
 #include "cache-node/cache/table/ledger.h"
-#include "common/base/bytes.h"
 #include "common/base/list.h"
 #include "common/base/lock.h"
 #include "common/base/log.h"
@@ -16,9 +18,8 @@
 #include "common/source/web/checksum.h"
 
 #define INLINE_BYTES (UINT64_C(4) << 20) /* smaller ones are in the page cache */
-#define TURN_BLOCKS  ((UINT64_C(32) << 20) / SIDECAR_BLOCK_BYTES)
-#define DEFERRED_NS  (30 * NS_PER_S) /* at most, on a node whose readers never pause */
-#define DEFERRED_MAX 64u             /* files, each of which holds three descriptors */
+#define DEFERRED_NS  (30 * NS_PER_S)     /* at most, on a node whose readers never pause */
+#define DEFERRED_MAX 64u                 /* files, each of which holds three descriptors */
 
 static bool has_explicit_load(struct cache_object *o)
 {
@@ -31,37 +32,12 @@ static bool has_explicit_load(struct cache_object *o)
 	return found;
 }
 
-static _Atomic uint64_t *rejection_of(const struct cache_object *o)
-{
-	return &o->cache->rejected[get_le64(o->id.bytes) % LENGTH(o->cache->rejected)];
-}
-
-bool object_fails_checksum(const struct cache_object *o)
-{
-	return o->has_checksum && atomic_load(rejection_of(o)) == get_le64(o->id.bytes);
-}
-
-bool cache_object_awaits_checksum(struct cache_object *o)
-{
-	return o->has_checksum && cache_object_state(o) != CACHE_COMPLETE;
-}
-
-int object_report_checksum(struct cache_object *o, struct err *err)
-{
-	int r = err_set(err, -EIO, "%s: the file does not have the checksum that its source gives", o->key);
-
-	LOCK_GUARD(&o->lock);
-	if (o->source)
-		source_report_read(o->source, o->key, r, err);
-	return r;
-}
-
 /* It was sealed, or could not be: tells the loads. */
 static void seal_ended(struct cache_object *o, int r)
 {
 	struct err err = {0};
-	if (!r && object_fails_checksum(o)) /* a load has found it repaired */
-		atomic_store(rejection_of(o), 0);
+	if (!r)
+		rejection_remove(o);
 	if (r && object_fails_checksum(o))
 		(void)object_report_checksum(o, &err);
 	else if (r)
@@ -116,44 +92,37 @@ static void object_came_back_wrong(struct cache_object *o)
 		seal_ended(o, -EIO);
 }
 
-void seal_queue(struct cache *c, const struct body *b, struct work_item *job)
-{
-	workqueue_add(&disk_of(c, (size_t)(b->tier - c->storage.tiers))->sealers, job);
-}
-
 /* One pass over a body. */
 struct pass {
-	struct work_item job;
+	struct turns turns;
 	struct list deferred;        /* scheduler.deferred */
 	int64_t due_ns;              /* when it leaves that list at the latest */
 	struct cache_object *object; /* counted */
 	struct body *body;           /* counted; it has body.sealing */
-	uint64_t next;               /* block */
 	uint32_t writes;             /* body.writes at the beginning */
 	bool keep;                   /* its pages */
-	bool bad;                    /* a block was */
-	bool unread;                 /* not all was read, and the body is not to blame */
+	atomic_bool bad;             /* a block was */
+	atomic_bool unread;          /* not all was read, and the body is not to blame */
 	struct checksum sum;         /* of the blocks so far, with cache_object.has_checksum */
 };
 
 static void drop_block(struct pass *p, uint64_t block, int code)
 {
-	if (!p->bad)
+	if (!atomic_exchange(&p->bad, true))
 		object_came_back_wrong(p->object);
-	p->bad = true;
 	object_bad_block(p->object, p->body, block, code);
 }
 
 /* As body_read_back(). The source verifies a listed checksum only if the file is read in order. */
-static int read_and_sum(struct pass *p, uint64_t end, uint8_t *buf)
+static int read_and_sum(struct pass *p, uint64_t *next, uint64_t end, bool keep, uint8_t *buf)
 {
 	struct body *b = p->body;
-	int r = !p->next && checksum_parse(&p->sum, strchr(p->object->key, '#') + 1) ? checksum_start(&p->sum)
-										     : 0;
+	int r = !*next && checksum_parse(&p->sum, strchr(p->object->key, '#') + 1) ? checksum_start(&p->sum)
+										   : 0;
 
-	while (!r && p->next < end) {
-		uint64_t len = MIN(SIDECAR_BLOCK_BYTES, b->size - p->next * SIDECAR_BLOCK_BYTES);
-		r = body_read_back(b, &p->next, p->next + 1, p->keep, buf);
+	while (!r && *next < end) {
+		uint64_t len = MIN(SIDECAR_BLOCK_BYTES, b->size - *next * SIDECAR_BLOCK_BYTES);
+		r = body_read_back(b, next, *next + 1, keep, buf);
 		if (!r)
 			checksum_add(&p->sum, buf, len);
 	}
@@ -164,8 +133,7 @@ static int read_and_sum(struct pass *p, uint64_t end, uint8_t *buf)
 static bool fails_checksum(struct pass *p)
 {
 	struct err err = {0};
-	bool fails = p->object->has_checksum && !p->bad && !p->unread && p->next == p->body->blocks &&
-		     checksum_check(&p->sum, &err) != 0;
+	bool fails = p->object->has_checksum && !p->bad && !p->unread && checksum_check(&p->sum, &err) != 0;
 
 	checksum_done(&p->sum);
 	return fails;
@@ -179,35 +147,52 @@ static void reject(struct cache_object *o)
 
 	log_write(LOG_ERROR, "a file does not have the checksum that its source gives",
 		  LOG_STR("key", o->key), NULL);
-	atomic_store(rejection_of(o), get_le64(o->id.bytes));
+	rejection_add(o);
 	seal_ended(o, -EIO);
 	(void)!object_drop(o, true, CACHE_CAUSE_BAD, &freed);
 	if (c->config.spoiled)
 		c->config.spoiled(c->config.ctx, &o->id);
 }
 
-/* Reads on for a while. False: the pass is over. */
-static bool take_turn(struct pass *p)
+/* Reads from *@next on, up to @end or the first block that fails. */
+static int read_blocks(struct pass *p, uint64_t *next, uint64_t end)
 {
-	struct cache *c = p->object->cache;
+	struct cache_object *o = p->object;
+	struct cache *c = o->cache;
 	struct body *b = p->body;
-	uint64_t first = p->next, end = MIN(first + TURN_BLOCKS, b->blocks);
+	uint64_t first = *next;
+	bool keep = p->keep && (b->size < INLINE_BYTES || atomic_load(&o->moved) < o->size / 2);
 	uint8_t *buf = atomic_load(&c->quit) ? NULL : scratch_take(c);
-	int r = !buf                      ? -ENOMEM
-		: p->object->has_checksum ? read_and_sum(p, end, buf)
-					  : body_read_back(b, &p->next, end, p->keep, buf);
 
-	if (buf)
-		scratch_give(c, buf);
-	if (p->keep && atomic_load(&b->past_cache))
-		(void)atomic_fetch_add(&c->counters.warmed_bytes,
-				       MIN(p->next * SIDECAR_BLOCK_BYTES, b->size) -
-					       first * SIDECAR_BLOCK_BYTES);
-	p->unread = r == -ENOENT || r == -EAGAIN || tier_lacks_means(r);
-	if (r && !p->unread)
-		drop_block(p, p->next++, r);
-	bool goes_on = r == 0 || ((r == -ERR_CORRUPT || r == -ENODATA) && !atomic_load(&b->sealed));
-	return goes_on && p->next < b->blocks;
+	if (!buf)
+		return -ENOMEM;
+	int r = o->has_checksum ? read_and_sum(p, next, end, keep, buf)
+				: body_read_back(b, next, end, keep, buf);
+	scratch_give(c, buf);
+	if (keep && atomic_load(&b->past_cache))
+		(void)atomic_fetch_add(&c->counters.warmed_bytes, MIN(*next * SIDECAR_BLOCK_BYTES, b->size) -
+									  first * SIDECAR_BLOCK_BYTES);
+	return r;
+}
+
+/* False: the pass is over. */
+static bool read_range(struct turns *t, uint64_t first, uint64_t end)
+{
+	struct pass *p = CONTAINER_OF(t, struct pass, turns);
+
+	for (uint64_t next = first; next < end; next++) {
+		int r = read_blocks(p, &next, end);
+		if (!r)
+			break;
+		if (r == -ENOENT || r == -EAGAIN || tier_lacks_means(r)) {
+			p->unread = true;
+			return false;
+		}
+		drop_block(p, next, r);
+		if ((r != -ERR_CORRUPT && r != -ENODATA) || atomic_load(&p->body->sealed))
+			return false;
+	}
+	return true;
 }
 
 /* For good: body_seal() sets the mark for a moment also where it gives way. */
@@ -241,25 +226,39 @@ static bool finish(struct pass *p, bool made_sealed)
 	return false;
 }
 
-static void run(struct work_item *job)
+static void end_pass(struct turns *t)
 {
-	struct pass *p = LIST_ENTRY(job, struct pass, job);
+	struct pass *p = CONTAINER_OF(t, struct pass, turns);
 	struct cache_object *o = p->object;
 	struct cache *c = o->cache;
 
-	p->keep &= atomic_load(&o->moved) < o->size / 2;
-	if (atomic_load(&o->is_split_stripe) && !p->next) {
-		p->unread = true;
-	} else if (take_turn(p)) {
-		seal_queue(c, p->body, job);
-		return;
-	}
 	if (finish(p, false))
 		seal_when_right(o, p->body, false);
 	(void)body_unref(p->body);
 	(void)mem_free(p);
 	(void)cache_put(o);
 	(void)atomic_fetch_sub(&c->scheduler->sealing, 1);
+}
+
+static void start_pass(struct pass *p)
+{
+	struct cache_object *o = p->object;
+
+	p->unread = atomic_load(&o->is_split_stripe);
+	p->turns = (struct turns){.blocks = p->unread ? 0 : p->body->blocks,
+				  .is_ordered = o->has_checksum,
+				  .run = read_range,
+				  .done = end_pass};
+	turns_start(&p->turns, o->cache, p->body);
+}
+
+/* The reader of a model that is fed to it has its bytes already. Under object.lock. */
+static bool is_awaited_by_load(const struct cache_object *o)
+{
+	list_for_each (l, &o->loads)
+		if (!LIST_ENTRY(l, struct load, link)->load->credit || !feed_is_running(o))
+			return true;
+	return false;
 }
 
 /* False if it must start now: a load waits for it, or readers would get bytes that may fail their checksum. */
@@ -269,7 +268,7 @@ static bool defer(struct pass *p)
 	struct scheduler *s = o->cache->scheduler;
 
 	LOCK_GUARD(&o->lock);
-	if (!list_empty(&o->loads) || o->body != p->body || atomic_load(&o->is_split_stripe) ||
+	if (is_awaited_by_load(o) || o->body != p->body || atomic_load(&o->is_split_stripe) ||
 	    o->has_checksum)
 		return false;
 	(void)pthread_mutex_lock(&s->lock);
@@ -292,7 +291,7 @@ static void start_deferred(struct pass *p)
 	list_remove(&p->deferred);
 	c->scheduler->deferred_count--;
 	atomic_store(&p->object->is_seal_deferred, false);
-	seal_queue(c, p->body, &p->job);
+	start_pass(p);
 }
 
 int64_t seal_resume(struct cache *c, int64_t now_ns)
@@ -335,14 +334,13 @@ static bool hand_over(const struct pass *pass)
 		return false;
 	bool is_read = atomic_load(&o->openers) > 0 || atomic_load(&o->served) > 0;
 	p->keep = !atomic_load(&p->body->past_cache) || o->size <= meminfo_left(is_read) / 4;
-	p->job.run = run;
 	(void)cache_ref(o);
 	(void)body_ref(p->body);
 	(void)atomic_fetch_add(&o->cache->scheduler->sealing, 1);
 	if (defer(p))
 		timer_at(o->cache, clock_mono_ns());
 	else
-		seal_queue(o->cache, p->body, &p->job);
+		start_pass(p);
 	return true;
 }
 
@@ -356,8 +354,7 @@ void seal_when_right(struct cache_object *o, struct body *b, bool made_sealed)
 		}
 		if (b->size >= INLINE_BYTES && hand_over(&p))
 			return;
-		while (take_turn(&p))
-			;
+		(void)read_range(&p.turns, 0, b->blocks);
 		if (!finish(&p, made_sealed))
 			return;
 	}

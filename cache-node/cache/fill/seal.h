@@ -5,16 +5,13 @@
  * What was written past the page cache is in it afterwards, for who reads it next. What somebody reads may take a quarter of the
  * memory that is free or could be; what nobody reads yet (a load) a quarter of what is free. What is larger is dropped again.
  *
- * Threads: any, under no lock. Small bodies are read by the caller, large ones by threads of their own, in turns.
+ * Threads: any, under no lock. Small bodies are read by the caller, large ones by the sealers (turns.h). After cache.quit, what
+ * waits is sealed unread, and is verified before it is passed through.
  */
 #ifndef CACHE_NODE_CACHE_FILL_SEAL_H
 #define CACHE_NODE_CACHE_FILL_SEAL_H
 
 #include "cache-node/cache/table/table.h"
-
-/* Queues @job for the sealers of the disk that has @b. After cache.quit, what waits is sealed unread, and is verified before it is
- * passed through. */
-void seal_queue(struct cache *c, const struct body *b, struct work_item *job);
 
 /* All of @b, the body of @o, was written: it is sealed, and the loads end, when it is found right. @made_sealed: it was made in one
  * piece, with its seal, and the loads alone wait for that. */
@@ -29,12 +26,6 @@ void seal_hurry(struct cache_object *o);
 
 /* Seals @b without reading it back. */
 void object_seal(struct cache_object *o, struct body *b);
-
-/* Whether its last complete copy had the wrong checksum. Reads then fail, until a load succeeds. */
-bool object_fails_checksum(const struct cache_object *o);
-
-/* Returns -EIO with the message for that, and has the dataset's status show it: the source has seen only reads that succeeded. */
-int object_report_checksum(struct cache_object *o, struct err *err);
 
 /* Ends the loads of an object that is sealed. */
 void object_sealed(struct cache_object *o);

@@ -60,6 +60,7 @@ struct cache_object {
 	atomic_bool is_discarded;      /* cache_discard() */
 	atomic_bool packs;             /* it may lie in a pack */
 	atomic_bool awaited;           /* cache_await() */
+	atomic_bool is_fed;            /* cache_feed_enable() */
 	atomic_bool is_benchmarked;    /* cache_count_as_benchmark() */
 	atomic_bool guessed;           /* it is loaded for somebody who is expected, and did not come yet */
 	atomic_int_fast64_t probed_ns; /* when cache_read.is_probe missed, until a reader comes; else 0 */
@@ -78,7 +79,8 @@ struct cache_object {
 	uint64_t workload;       /* who last read what it lacked (common/workload.h); 0: a job or a peer */
 	bool has_other_readers;  /* more than one dataset has got it */
 	struct cache_route route;
-	struct weights *weights; /* owned; NULL unless weights_watch() was called */
+	struct cache_borrower *_Atomic borrower; /* fill/feed.h; may be NULL, and read without the lock */
+	struct weights *weights;                 /* owned; NULL unless weights_watch() was called */
 	struct {
 		uint64_t offset; /* of the last miss */
 		uint32_t jumps;
@@ -107,11 +109,9 @@ struct cache_object {
 	bool throttled;    /* scheduler.lock; it is on that list for lack of room in scheduler.load_window */
 	uint32_t generation; /* counts dropped bodies: segments of an older one are not kept */
 	bool bypass; /* the last bytes found no room on any tier: they stay in memory until they are read */
-	struct body *verifying; /* counted: a job verifies it; NULL: none does */
-	uint8_t losses;         /* times that a tier gave errors for it since it was sealed last */
+	bool is_verifying; /* a pass over its body runs (fill/access.c) */
+	uint8_t losses;    /* times that a tier gave errors for it since it was sealed last */
 	struct reservation reservation;
-	struct work_item verify;
-	uint64_t verified; /* of that job: blocks that it is done with */
 };
 
 /* Whether fetched bytes only go to readers. Under object.lock. */

@@ -9,12 +9,11 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
-#define FILE_BYTES_MIN (UINT64_C(16) << 20) /* read-ahead covers a smaller file in a few round trips */
-
 /* Guarded by object.lock. The counters are those of struct weights_state. */
 struct weights {
 	struct weights_name name;
 	bool is_recognized;
+	bool is_warming;
 	struct coverage *coverage; /* of any other file, from the first jump on */
 	uint64_t unproven_bytes;   /* read while its coverage had gaps */
 	uint64_t read_bytes, reported_bytes, offset;
@@ -26,7 +25,7 @@ struct weights {
 
 void weights_watch(struct cache_object *o, const char *path)
 {
-	if (o->size < FILE_BYTES_MIN || shuffled_rows_is_columnar(path))
+	if (o->size < WEIGHTS_FILE_BYTES_MIN || shuffled_rows_is_columnar(path))
 		return;
 	LOCK_GUARD(&o->lock);
 	if (o->weights || !(o->weights = mem_calloc(1, sizeof *o->weights + strlen(path) + 1)))
@@ -44,7 +43,7 @@ void weights_free(struct weights *w)
 
 void weights_note_start(struct cache_object *o, const uint8_t *start, size_t length)
 {
-	if (o->size < FILE_BYTES_MIN)
+	if (o->size < WEIGHTS_FILE_BYTES_MIN)
 		return;
 	LOCK_GUARD(&o->lock);
 	if (o->weights && !o->weights->is_recognized)
@@ -128,9 +127,37 @@ bool weights_note_wait(struct cache_object *o)
 
 void weights_note_passthrough(struct cache_object *o)
 {
-	if (o->size < FILE_BYTES_MIN)
+	if (o->size < WEIGHTS_FILE_BYTES_MIN)
 		return;
 	LOCK_GUARD(&o->lock);
 	if (o->weights)
 		o->weights->read_bytes += o->size;
+}
+
+bool weights_begin_warming(struct cache_object *o)
+{
+	LOCK_GUARD(&o->lock);
+	if (!o->weights || o->weights->is_warming)
+		return false;
+	o->weights->is_warming = true;
+	return true;
+}
+
+void weights_end_warming(struct cache_object *o)
+{
+	LOCK_GUARD(&o->lock);
+	o->weights->is_warming = false;
+}
+
+bool weights_is_open(const struct cache_object *o)
+{
+	return atomic_load(&o->openers) > 0;
+}
+
+uint64_t weights_header_bytes(struct cache_object *o)
+{
+	if (o->size < WEIGHTS_FILE_BYTES_MIN)
+		return 0;
+	LOCK_GUARD(&o->lock);
+	return o->weights ? o->weights->name.header_bytes : 0;
 }

@@ -10,6 +10,8 @@
 
 #include "cache-node/cache/cache.h"
 
+#define WEIGHTS_FILE_BYTES_MIN \
+	(UINT64_C(16) << 20)                    /* read-ahead covers a smaller file in a few round trips */
 #define WEIGHTS_START_BYTES (UINT64_C(2) << 20) /* of tensors, from which on a file is being loaded */
 
 struct weights;
@@ -47,5 +49,11 @@ bool weights_note_wait(struct cache_object *o);
 
 /* A reader was given the complete file. Under no lock. */
 void weights_note_passthrough(struct cache_object *o);
+
+/* For datasets/prefetch/model_warm.c, under no lock. The first returns false while an earlier call has not been ended. */
+bool weights_begin_warming(struct cache_object *o);
+void weights_end_warming(struct cache_object *o);
+bool weights_is_open(const struct cache_object *o);
+uint64_t weights_header_bytes(struct cache_object *o); /* at most; 0 if it is not recognized */
 
 #endif

@@ -6,6 +6,7 @@
 #include <pthread.h>
 #include <string.h>
 
+#include "cache-node/cache/fill/feed.h"
 #include "cache-node/cache/table/plan.h"
 #include "cache-node/cache/table/weights.h"
 #include "cache-node/cache/table/weights_name.h"
@@ -239,6 +240,18 @@ static bool advance(struct model_load *m)
 	return has_more || m->running;
 }
 
+/* What a reader is fed earns no credit, because it makes no request for it. So feeding pauses when the credit is spent. */
+static void feed_readers(struct model_load *m)
+{
+	bool is_enabled = m->read_bytes >= SIBLINGS_AFTER_BYTES && m->prefetcher.credit > 0;
+
+	for (const struct shard *s = m->shards; s < m->shards + m->count; s++) {
+		cache_feed_enable(s->object, is_enabled && s->phase == SHARD_LOADING);
+		if (feed_is_running(s->object))
+			m->read_ns = clock_mono_ns();
+	}
+}
+
 static void pause_briefly(void)
 {
 	(void)nanosleep(&(struct timespec){.tv_nsec = POLL_NS}, NULL);
@@ -249,6 +262,7 @@ static void stop_loads(struct model_load *m)
 	for (struct shard *s = m->shards; s < m->shards + m->count; s++) {
 		if (s->phase != SHARD_LOADING)
 			continue;
+		cache_feed_enable(s->object, false);
 		cache_load_cancel(s->object, &s->load);
 		if (s->is_held)
 			cache_close(s->object);
@@ -278,8 +292,10 @@ static void run(void *arg)
 
 	log_write(LOG_DEBUG, "a model is being read; fetching it ahead of the reader",
 		  LOG_STR("dataset", m->dataset->name), LOG_STR("path", m->path), NULL);
-	for (follow_readers(m); is_wanted(m) && !m->error && advance(m); follow_readers(m))
+	for (follow_readers(m); is_wanted(m) && !m->error && advance(m); follow_readers(m)) {
+		feed_readers(m);
 		pause_briefly();
+	}
 	int error = m->error;
 	stop_loads(m);
 	if (error)

@@ -25,7 +25,9 @@ static void on_pattern(struct prefetch_observer *self, enum prefetch_kind kind, 
 	struct datasets *all = CONTAINER_OF(self, struct pattern_observer, base)->all;
 	CLEANUP(datasets_unref) struct node_dataset *d = datasets_find_by_number(all, file->dataset);
 
-	if (d && kind == PREFETCH_MODEL)
+	if (d && kind == PREFETCH_MODEL && cache_object_state(o) == CACHE_COMPLETE)
+		model_warm_start(TAKE(d), o);
+	else if (d && kind == PREFETCH_MODEL)
 		model_load_start(TAKE(d), o);
 	else if (d && kind == PREFETCH_LIBRARY)
 		code_load_library(d, o);

@@ -36,6 +36,11 @@ void warming_note_open(struct node_dataset *d, const struct manifest_entry *e, b
 /* Starts to load the model that @o is part of, unless that is running. Takes the reference of @d. */
 void model_load_start(struct node_dataset *d, struct cache_object *o);
 
+/* ---- model_warm.c ---- */
+
+/* Watches the complete @o, which is open, and reads it into memory once its tensors are read. Takes the reference of @d. */
+void model_warm_start(struct node_dataset *d, struct cache_object *o);
+
 /* ---- code_load.c; no call blocks ---- */
 
 /* A reader has opened @o as @path. @is_cold: nothing of it was here. Returns whether it is a module or a library. */

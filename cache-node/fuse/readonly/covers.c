@@ -111,7 +111,8 @@ static bool replace_unused(struct session *s, struct shm_node *node, enum vfs_ty
 {
 	LOCK_GUARD(&s->opens_lock);
 	if (covers_may_be_open(s, node, type) ||
-	    hash_table_find(&s->opens.by_node, atomic_load(&node->id), NULL))
+	    hash_table_find(&s->opens.by_node, atomic_load(&node->id), NULL) ||
+	    feeder_is_storing(s, atomic_load(&node->id)))
 		return false;
 	node->flags &= SHM_NODE_LISTED;
 	nodes_move(s->nodes, node, key);

@@ -10,6 +10,8 @@
 #include <fcntl.h>
 #include <string.h>
 
+#include "cache-node/cache/fill/prefetcher.h"
+#include "cache-node/cache/table/weights.h"
 #include "cache-node/fuse/readonly/internal.h"
 #include "common/base/log.h"
 #include "common/fuse_kernel.h"
@@ -142,10 +144,15 @@ void open_checked(struct session *s, fuse_req_t req, fuse_ino_t id, struct open_
 	else
 		session_reply_error(s, req, -ESTALE);
 	prefetch_note(s, f->object, 0, 0);
+	bool may_map_model = node && atomic_load(&node->opens_passthrough) && !(fi->flags & O_DIRECT) &&
+			     f->object && weights_header_bytes(f->object);
+	CLEANUP(cache_put) struct cache_object *model = may_map_model ? cache_ref(f->object) : NULL;
 	bool last = open_file_drop(s, f);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	if (last)
 		open_file_free(f);
+	if (model)
+		prefetcher_report(PREFETCH_MODEL, model);
 	if (overdue)
 		session_object_sealed(s, &object);
 	backing_close(s, spare);
@@ -314,6 +321,8 @@ static void read_start(struct session *s, fuse_req_t req, struct open_file *f, u
 	bool can_be_killed = !is_uncached || direct_reader > 0;
 	struct read_op *op = slots_read_op(s, slots_take_holder());
 
+	if (!is_uncached)
+		feeder_note_read(s, f);
 	op->read = (struct cache_read){.offset = off,
 				       .length = len,
 				       .lend = true,

@@ -10,6 +10,7 @@
  *   closed, unopened, killed, trim    what is released or cancelled later
  *   covers                            the names that something is mounted on
  *   opens                             the table of the files in use
+ *   feeder                            a model's bytes for the kernel, while they arrive
  *   backing, store, prefetch          passthrough; the rest of mapped files; what is fetched ahead
  *   notify, lookups                   messages to the kernel and timers; the kernel's references
  *   slots, open_file, base, nodes     where requests lie; the record of a file in use; entries
@@ -22,6 +23,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "cache-node/cache/fill/feed.h"
 #include "cache-node/fuse/base/shm.h"
 #include "cache-node/fuse/readonly/nodes.h"
 #include "cache-node/fuse/readonly/session.h"
@@ -61,7 +63,9 @@ struct open_file {
 	struct list store;           /* in store.files: with a reference */
 	int64_t store_ns;            /* its turn comes then */
 	_Atomic uint64_t read_bytes; /* that the kernel has asked for; counted only for next_shard.c */
-	uint64_t stored;             /* bytes that the kernel was given while it is open */
+	_Atomic uint64_t stored;     /* bytes that the kernel was given while it is open */
+	struct feeder *feeder;       /* the session's, once the file has been a borrower */
+	struct cache_borrower borrower;
 	_Atomic uint64_t
 		*asked; /* a bit for each STORE_UNIT: the kernel asked for all of it; NULL: not known */
 };
@@ -122,6 +126,7 @@ struct session {
 	struct killed_readers *killed;
 	struct backing *backing;
 	struct storer *storer;
+	struct feeder *feeder;
 	struct predictors *predictors;
 	struct live_ops *live;      /* NULL without SHM_LIVE */
 	struct open_waits *waits;   /* NULL: no open waits */
@@ -481,6 +486,13 @@ typedef void notify_stored_fn(struct session *s, uint64_t length, bool failed);
 MUST_CHECK bool notify_store(struct session *s, uint64_t node_id, const uint8_t *bytes, uint64_t offset,
 			     uint64_t length, notify_stored_fn *stored);
 
+/* The same on the calling thread, which can block until a READ of those pages is answered. False: it failed. */
+bool notify_store_now(struct session *s, uint64_t node_id, const uint8_t *bytes, uint64_t offset,
+		      uint64_t length);
+
+/* Gives such a thread descriptors of its own: the device and the standard ones. Linux 5.9; an older kernel leaves all as it is. */
+void notify_keep_device_only(const struct session *s);
+
 /* The teller runs @call after the notices before it, unless the session ends or memory is short. */
 typedef void notify_call_fn(struct session *s, uint64_t argument);
 void notify_call(struct session *s, notify_call_fn *call, uint64_t argument);
@@ -503,6 +515,15 @@ void notify_end(struct session *s); /* takes effect when all that was pushed bef
 /* @stored: as in struct session_config. 0 or -ENOMEM. */
 MUST_CHECK int store_new(struct session *s, _Atomic uint64_t *stored);
 uint64_t store_given_bytes(const struct session *s);
+void store_count_given(struct session *s, uint64_t bytes);
+
+/* How much the kernel may be given for all open files. It reads /proc. */
+uint64_t store_memory_bytes(void);
+
+/* Narrows @loan to what the kernel lacks, and counts that as given. False: nothing is left, or it exceeds @memory_bytes. Under any
+ * lock. */
+MUST_CHECK bool store_claim(struct session *s, struct open_file *f, struct cache_loan *loan,
+			    uint64_t memory_bytes);
 
 /* What is remembered of a file's READs; without memory nothing is. */
 void store_file_init(const struct session *s, struct open_file *f);
@@ -523,6 +544,21 @@ void store_adopt(struct session *s, struct shm_node *node, struct open_file *f);
 /* The session ends: nothing of it is used by store.c after the first, while the teller may still tell until the second. */
 void store_stop(struct session *s);
 void store_done(struct session *s);
+
+/* ---- feeder.c ---- */
+
+/* Sets up session.feeder, which the session frees. 0 or -ENOMEM. */
+MUST_CHECK int feeder_new(struct session *s);
+void feeder_stop(struct session *s); /* waits for its threads */
+
+/* @f is read through the page cache, so what arrives of it may be put there. No lock is held. */
+void feeder_note_read(struct session *s, struct open_file *f);
+
+/* Nobody has it open any more. opens_lock is held. */
+void feeder_file_closed(struct open_file *f);
+
+/* Whether bytes are on their way into the pages of a node. That can outlast its close by a moment. */
+bool feeder_is_storing(struct session *s, uint64_t node_id);
 
 /* ---- trim.c ---- */
 

@@ -154,12 +154,13 @@ void notify_cancel(struct session *s, struct read_op *op)
 	(void)pthread_mutex_unlock(&s->notify->lock);
 }
 
-static int send_bytes(struct session *s, const struct notice *n)
+bool notify_store_now(struct session *s, uint64_t node_id, const uint8_t *bytes, uint64_t offset,
+		      uint64_t length)
 {
-	struct fuse_bufvec bytes = FUSE_BUFVEC_INIT(n->length);
+	struct fuse_bufvec v = FUSE_BUFVEC_INIT(length);
 
-	bytes.buf[0].mem = (void *)(uintptr_t)n->bytes; /* which is only read */
-	return fuse_lowlevel_notify_store(s->fuse, n->node_id, (off_t)n->offset, &bytes, FUSE_BUF_NO_SPLICE);
+	v.buf[0].mem = (void *)(uintptr_t)bytes; /* which is only read */
+	return fuse_lowlevel_notify_store(s->fuse, node_id, (off_t)offset, &v, FUSE_BUF_NO_SPLICE) == 0;
 }
 
 /* ENOENT: the kernel does not know that name or node (any more): nothing to invalidate. */
@@ -170,7 +171,7 @@ static void send_notice(struct session *s, const struct notice *n)
 	else if (n->call)
 		n->call(s, n->argument);
 	else if (n->bytes)
-		n->stored(s, n->length, send_bytes(s, n) != 0);
+		n->stored(s, n->length, !notify_store_now(s, n->node_id, n->bytes, n->offset, n->length));
 	else if (n->entry)
 		(void)fuse_lowlevel_notify_inval_entry(s->fuse, n->node_id, n->name, n->name_len);
 	else
@@ -272,8 +273,7 @@ static void *notify_main(void *arg)
 	return NULL;
 }
 
-/* Descriptors of its own for this thread: the device and the standard ones. Linux 5.9; an older kernel leaves all as it is. */
-static void keep_device_only(const struct session *s)
+void notify_keep_device_only(const struct session *s)
 {
 	unsigned device = (unsigned)fuse_session_fd(s->fuse);
 
@@ -286,7 +286,7 @@ static void *teller_main(void *arg)
 	struct session *s = arg;
 
 	(void)pthread_setname_np(pthread_self(), "fuse-tell"); /* only for people */
-	keep_device_only(s);
+	notify_keep_device_only(s);
 	(void)pthread_mutex_lock(&s->notify->lock);
 	while (!s->notify->stop) {
 		struct list *n = pop(&s->notify->notices);

@@ -120,6 +120,7 @@ void open_file_let_go(struct session *s, struct open_file *f)
 		return;
 	f->resident = false;
 	f->refs--;
+	feeder_file_closed(f);
 	store_file_closed(s, f);
 	if (f->object)
 		cache_close(f->object);

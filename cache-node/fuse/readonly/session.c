@@ -227,6 +227,8 @@ static int make_parts(struct session *s, const struct session_config *c)
 		r = open_waits_new(s, open_now);
 	if (!r)
 		r = open_checks_new(s, open_checked);
+	if (!r)
+		r = feeder_new(s);
 	return r ? r : store_new(s, c->stored);
 }
 
@@ -236,6 +238,7 @@ static void free_parts(struct session *s)
 	prefetch_free(s);
 	covers_free(s);
 	(void)mem_free(s->backing);
+	(void)mem_free(s->feeder);
 	(void)mem_free(s->killed);
 	(void)mem_free(s->closed);
 	(void)mem_free(s->promotions);
@@ -318,6 +321,7 @@ struct session *session_free(struct session *s)
 			notify_cancel(s, op);
 	if (served)
 		slots_wait_for_reads(s);
+	feeder_stop(s);
 	store_stop(s);
 	notify_stop(s);
 	live_ops_free(s); /* the teller uses it */

@@ -84,6 +84,42 @@ static uint64_t next_part(const struct open_file *f, uint64_t *at)
 	return from == to ? 0 : MIN(to * STORE_UNIT, f->size) - *at;
 }
 
+uint64_t store_memory_bytes(void)
+{
+	return meminfo_left(true) / SHARE;
+}
+
+static bool charge(struct session *s, struct open_file *f, uint64_t bytes, uint64_t memory_bytes)
+{
+	if (atomic_load(s->storer->of_open) + bytes > memory_bytes)
+		return false;
+	atomic_fetch_add(s->storer->of_open, bytes);
+	f->stored += bytes;
+	return true;
+}
+
+bool store_claim(struct session *s, struct open_file *f, struct cache_loan *loan, uint64_t memory_bytes)
+{
+	uint64_t from = loan->offset, to = from + loan->length;
+
+	while (from < to && was_asked(f, from / STORE_UNIT))
+		from = (from / STORE_UNIT + 1) * STORE_UNIT;
+	while (from < to && was_asked(f, (to - 1) / STORE_UNIT))
+		to = (to - 1) / STORE_UNIT * STORE_UNIT;
+	if (from >= to || !charge(s, f, to - from, memory_bytes))
+		return false;
+	loan->bytes += from - loan->offset;
+	loan->offset = from;
+	loan->length = to - from;
+	store_asked(f, from, to - from);
+	return true;
+}
+
+void store_count_given(struct session *s, uint64_t bytes)
+{
+	atomic_fetch_add(&s->storer->given, bytes);
+}
+
 /* ---- whose turn it is ---- */
 
 static void *storer_main(void *arg);
@@ -129,7 +165,7 @@ void store_adopt(struct session *s, struct shm_node *node, struct open_file *f)
 {
 	if (s->stores && node->flags & SHM_NODE_STORED && atomic_load(&node->opens_cached)) {
 		/* Nobody wrote down how much it was: all of it, or what there was memory for. */
-		f->stored = MIN(f->size, meminfo_left(true) / SHARE);
+		f->stored = MIN(f->size, store_memory_bytes());
 		atomic_fetch_add(s->storer->of_open, f->stored);
 	}
 	store_add(s, node, f);
@@ -137,8 +173,7 @@ void store_adopt(struct session *s, struct shm_node *node, struct open_file *f)
 
 void store_file_closed(struct session *s, struct open_file *f)
 {
-	atomic_fetch_sub(s->storer->of_open, f->stored);
-	f->stored = 0;
+	atomic_fetch_sub(s->storer->of_open, atomic_exchange(&f->stored, 0));
 }
 
 /* ---- the thread ---- */
@@ -205,14 +240,10 @@ static bool come_in(struct storer *r)
 /* Counts bytes that the file is to get. False: nobody has it open, or it is to begin anew, or there is no memory for more. */
 static bool may_get(struct session *s, struct open_file *f, uint64_t bytes)
 {
-	uint64_t most = meminfo_left(true) / SHARE; /* each time: others need memory, too */
+	uint64_t most = store_memory_bytes(); /* each time: others need memory, too */
 
 	(void)pthread_mutex_lock(&s->opens_lock);
-	bool may = f->resident && list_empty(&f->store) && atomic_load(s->storer->of_open) + bytes <= most;
-	if (may) {
-		f->stored += bytes;
-		atomic_fetch_add(s->storer->of_open, bytes);
-	}
+	bool may = f->resident && list_empty(&f->store) && charge(s, f, bytes, most);
 	(void)pthread_mutex_unlock(&s->opens_lock);
 	return may;
 }
@@ -221,7 +252,7 @@ static void on_stored(struct session *s, uint64_t length, bool failed)
 {
 	struct storer *r = s->storer;
 
-	atomic_fetch_add(&s->storer->given, failed ? 0 : length);
+	store_count_given(s, failed ? 0 : length);
 	(void)pthread_mutex_lock(&r->lock);
 	r->telling = false;
 	r->failed = failed;
