@@ -1,4 +1,4 @@
-"""The clients of far.py and jobs.py, in an environment with PyTorch. Each line of input names one and its arguments, and runs in a
+"""The clients of the jobs' rows, in an environment with PyTorch. Each line of input names one and its arguments, and runs in a
 new process.
 
 It prints its seconds, without imports, and a checksum of what it has loaded. A copy into one buffer stands for the copy to a GPU.
@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 import PIL.Image
+import safetensors
 import torch
 import torch.distributed.checkpoint
 from runai_model_streamer import SafetensorsStreamer
@@ -54,8 +55,8 @@ def checksum_of(tensor: Any) -> int:
     return zlib.crc32(tensor.flatten().view(torch.int16)[::1024].numpy().tobytes())
 
 
-def save(directory: str, layers: str) -> int:
-    random_model(layers).save_pretrained(directory, max_shard_size="250MB")
+def save(directory: str, layers: str, shard_size: str = "250MB") -> int:
+    random_model(layers).save_pretrained(directory, max_shard_size=shard_size)
     return 0
 
 
@@ -66,6 +67,10 @@ def copy_all(tensors: Iterable[Any]) -> int:
 
 def pretrained(name: str) -> int:
     return copy_all(LlamaModel.from_pretrained(name, dtype=torch.bfloat16).state_dict().values())
+
+
+def headers(directory: str) -> int:
+    return sum(len(safetensors.safe_open(path, "pt").keys()) for path in pathlib.Path(directory).glob("*.safetensors"))
 
 
 def pretrained_everywhere(*names: str) -> int:
@@ -93,8 +98,9 @@ def save_distributed(directory: str, layers: str) -> int:
     return sum(map(checksum_of, state.values()))
 
 
-def resume(directory: str, layers: str) -> int:
-    state = {name: tensor.zero_() for name, tensor in empty_model(layers).state_dict().items()}
+def resume(directory: str, layers: str, ranks: str = "1") -> int:
+    """One of several ranks takes its share of the tensors, whole."""
+    state = {name: tensor.zero_() for name, tensor in list(empty_model(layers).state_dict().items())[::int(ranks)]}
     Clock.start()
     torch.distributed.checkpoint.load(state, checkpoint_id=directory, no_dist=True)
     return sum(map(checksum_of, state.values()))
@@ -129,7 +135,7 @@ def epoch(directory: str, count: str) -> int:
 
 
 CLIENTS: dict[str, Callable[..., int]] = {client.__name__: client for client in (
-    save, pretrained, pretrained_everywhere, streamer, torch_save, save_distributed, resume, save_images, epoch)}
+    save, pretrained, headers, pretrained_everywhere, streamer, torch_save, save_distributed, resume, save_images, epoch)}
 
 
 def timed(name: str, *arguments: str) -> tuple[float, int]:

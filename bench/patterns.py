@@ -6,8 +6,8 @@ import subprocess
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 
+import machine
 import peer_cluster
-import peers
 from context import Context
 from peer_cluster import Cluster
 from rounds import Figure
@@ -16,7 +16,7 @@ MEMORY_MAX_MIB = 256
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 COLUMNS = """
 import sys, random, pyarrow, pyarrow.parquet as parquet
-path, wanted = sys.argv[2], ["c17", "c71"]
+path, wanted = sys.argv[2], sys.argv[3:]
 if sys.argv[1] == "write":
     rows, groups = 8192, 40
     count = rows * groups
@@ -44,21 +44,28 @@ def started(ctx: Context, nodes: int, disk: str, objects: Sequence[str], options
                           *(word for name in objects for word in ("--synthetic", f"bucket/{name}")))
             c.serve(**spec)
             yield c
-            if (peak := peers.peak_memory(c)) > MEMORY_MAX_MIB:
+            if (peak := max(machine.peak_memory(node.worker()) for node in c.nodes)) > MEMORY_MAX_MIB:
                 raise RuntimeError(f"a worker needed {peak} MiB")
 
 
 # ---- bytes moved, of those needed ----
 
 
-def parquet_columns(ctx: Context) -> Figure:
+def write_table(ctx: Context, path: pathlib.Path) -> pathlib.Path:
+    """Returns the Python that runs COLUMNS."""
     subprocess.run(["sh", ROOT / "mk/venv.sh", ctx.build, "tables", ROOT / "e2e/gateway/tables-requirements.txt"], check=True)
-    python, table = ctx.build / "tables/bin/python", ctx.work / "table.parquet"
-    subprocess.run([python, "-c", COLUMNS, "write", table], check=True)
+    python: pathlib.Path = ctx.build / "tables/bin/python"
+    subprocess.run([python, "-c", COLUMNS, "write", path], check=True)
+    return python
+
+
+def parquet_columns(ctx: Context) -> Figure:
+    table = ctx.work / "table.parquet"
+    python = write_table(ctx, table)
 
     def once() -> float:
         with started(ctx, 1, "1Gi", [], prepare=lambda c: os.link(table, c.bucket / table.name)) as c:
-            needed = int(subprocess.check_output([python, "-c", COLUMNS, "read", c.nodes[0].mount / table.name]))
+            needed = int(subprocess.check_output([python, "-c", COLUMNS, "read", c.nodes[0].mount / table.name, "c17", "c71"]))
             return c.store_bytes() / needed
     try:
         return Figure(once() for _ in range(ctx.rounds))

@@ -11,8 +11,8 @@ import jobs
 import kv_blocks
 import machine
 import patterns
-import peers
 import programs
+import reading
 import registry
 import restores
 import versus
@@ -42,11 +42,6 @@ def hot_seq(ctx):
     return hots.figure(ctx, ctx.hot_files, ("--mode", "seq"), byte_rate, "GiB/s", GIB)
 
 
-@row("peer-once", "8 nodes read one cold model: bytes from the store", "its size", 1.05, 1.0, more_is_better=False)
-def peer_once(ctx):
-    return peers.once(ctx)
-
-
 row("cold-columns", "2 of 100 Parquet columns in chunks of 64 KiB, by pyarrow: bytes moved", "bytes needed", 5, 2, False)(
     patterns.parquet_columns)
 
@@ -60,6 +55,7 @@ fast_writes.register(row)
 kv_blocks.register(row)
 far.register(row)
 jobs.register(row)
+reading.register(row)
 registry.register(row)
 versus.register(row)
 writable_jobs.register(row)

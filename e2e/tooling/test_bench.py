@@ -49,7 +49,7 @@ def test_a_peer_between_two_passes_of_ours_is_so_many_times_slower():
 
 @pytest.mark.parametrize(("name", "floor", "is_higher_better", "verdicts"), [
     ("versus-git", 0.9, True, {0.95: "must", 0.74: "guard", 0.5: "missed"}),
-    ("peer-once", 1.05, False, {1.02: "must", 1.07: "guard", 1.2: "missed"}), ("hot-seq", 0.85, True, {0.84: "missed"})])
+    ("job-nodes-bytes", 1.03, False, {1.02: "must", 1.07: "missed"}), ("hot-seq", 0.85, True, {0.84: "missed"})])
 def test_a_row_at_a_known_limit_fails_only_if_it_gets_worse(name, floor, is_higher_better, verdicts):
     row = types.SimpleNamespace(name=name, must=floor, goal=1, more_is_better=is_higher_better)
     for value, verdict in verdicts.items():
