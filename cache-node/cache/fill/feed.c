@@ -54,6 +54,8 @@ static void end_loan(struct work_item *job)
 	(void)pthread_mutex_lock(&o->lock);
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	fair_give(&c->scheduler->fair, fair_party(o->dataset, false), s->length);
+	/* Its reader is not seen, so it gets as long as for a segment that waits in memory. */
+	c->scheduler->consumers_until_ns = clock_mono_ns() + c->scheduler->unread_max_ns;
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
 	segment_unref(s);
 	(void)pthread_mutex_unlock(&o->lock);

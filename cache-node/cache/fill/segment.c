@@ -160,7 +160,8 @@ static void segment_free(struct segment *s)
 	(void)pthread_mutex_lock(&c->scheduler->lock);
 	bool feed = s->stays && !list_empty(&c->scheduler->budget_wait);
 	if (s->stays && s->served >= s->length)
-		c->scheduler->consumers_until_ns = clock_mono_ns() + READERS_NS;
+		c->scheduler->consumers_until_ns =
+			MAX(c->scheduler->consumers_until_ns, clock_mono_ns() + READERS_NS);
 	leave_unread(s);
 	pool_give(s->pool, s->data);
 	(void)pthread_mutex_unlock(&c->scheduler->lock);
