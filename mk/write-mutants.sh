@@ -175,6 +175,7 @@ mutant disk-gate-ignores-restores 'restore_leaves*' $staging/delete.c 's/if (!p-
 mutant disk-gate-takes-failed-checkpoint 'the_gate*' $staging/delete.c 's/!written && !synced ?/!written || !synced ?/'
 mutant disk-gate-takes-failed-link 'the_gate*' $staging/delete.c 's/!= 0 && errno != EEXIST)$/!= 0 \&\& errno == EXDEV)/'
 mutant disk-gate-takes-unsynced-orphan 'the_gate*' $staging/delete.c 's/blob < 0 || fdatasync(blob) != 0/blob < 0/'
+mutant disk-gate-takes-a-fragment 'a_fragment*' $staging/delete.c 's/own.st_ino == orphan.st_ino ||/own.st_ino ||/'
 mutant disk-gate-prunes-logs 'pruning*' $staging/delete.c 's/return is_segment(name) ? -EPERM : is_blob/return is_blob/'
 
 simulation=$build/cache-node/write/fleet_test.o wraps=$fleet_wraps

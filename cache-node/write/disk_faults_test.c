@@ -417,6 +417,10 @@ static void disk_is_replaced(void)
 	world.refused_prefix = nullptr;
 	disk.group = 0;
 	fiber_sleep(NS_PER_S);
+	if (volume_blobs(n->volume)->has_unopened_place) { /* as the advice of larder pending says */
+		disk_check_ledger("the start without", "a disk");
+		run_step(gather);
+	}
 	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(FLUSH)}));
 	fibers.current->group = 0;
 	require_stored();
@@ -554,6 +558,25 @@ static void an_unreadable_blob_is_not_lost_by_a_restore(UNUSED void **state)
 	}
 }
 
+static void a_disk_that_failed_to_open_is_used_after_a_restart(UNUSED void **state)
+{
+	disk.fault = FAULT_ONCE;
+	for (disk.fails_at = 11; disk.fails_at < 13; disk.fails_at++) {
+		*disk.calls = 0;
+		run_regression_seed(disk_is_replaced, 4711);
+	}
+}
+
+/* The disk fails to write a blob from the log, and the empty file becomes an orphan before the whole one does. */
+static void a_fragment_does_not_stand_for_its_blob(UNUSED void **state)
+{
+	disk.fault = FAULT_ONCE;
+	for (disk.fails_at = 30; disk.fails_at < 35; disk.fails_at++) {
+		*disk.calls = 0;
+		run_regression_seed(masters_are_restored_after_power_cut, 4711);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
@@ -573,6 +596,8 @@ int main(int argc, char **argv)
 		cmocka_unit_test(moving_to_another_disk_loses_nothing),
 		cmocka_unit_test(the_gate_takes_no_failed_step),
 		cmocka_unit_test(an_unreadable_blob_is_not_lost_by_a_restore),
+		cmocka_unit_test(a_disk_that_failed_to_open_is_used_after_a_restart),
+		cmocka_unit_test(a_fragment_does_not_stand_for_its_blob),
 	};
 
 	disk.calls =

@@ -31,7 +31,7 @@ int __wrap_replicas_read(struct volume *v, UNUSED _Atomic uint64_t *holder, cons
 	CLEANUP(ns_reply_free) NsReply *reply = NULL;
 
 	int r = blob_read(volume_blobs(v), x->blob, x->blob_offset, buffer, x->length, false);
-	bool is_unreadable = r != -ENOENT;
+	bool is_unreadable = r != -ENOENT || volume_blobs(v)->has_unopened_place;
 
 	if (!r)
 		return 0;

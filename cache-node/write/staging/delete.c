@@ -11,6 +11,7 @@
 #include "cache-node/write/orphans.h"
 #include "cache-node/write/report.h"
 #include "cache-node/write/staging/blobs.h"
+#include "cache-node/write/staging/disks.h"
 #include "common/base/fd.h"
 #include "common/base/text.h"
 #include "common/dataset/dataset.h"
@@ -46,6 +47,14 @@ static bool is_segment(const char *name)
 static bool is_blob(const char *name)
 {
 	return blob_parse_name(name, &(struct blob_id){});
+}
+
+static int unlink_for(int dir_fd, const char *name, enum reason reason)
+{
+	if (unlinkat(dir_fd, name, 0) != 0)
+		return -errno;
+	counts[reason]++;
+	return 0;
 }
 
 /* ---- orphans ---- */
@@ -130,6 +139,31 @@ static int check_copy(int dir_fd, const char *name, const struct proof *p)
 	return fdatasync(fd) != 0 || fsync(p->copy_fd) != 0 ? -errno : 0;
 }
 
+static bool is_intact(int dir_fd, const char *name, const struct stat *st)
+{
+	struct blob_id id;
+
+	return blob_parse_name(name, &id) && st->st_size >= BLOB_DATA_OFFSET &&
+	       blob_is_present(&(struct staging){.dir_fd = dir_fd}, id,
+			       (uint32_t)(st->st_size - BLOB_DATA_OFFSET), true);
+}
+
+/* An orphan of that name may be the fragment that a failed write from the log has left. It gives way to an intact blob. */
+static int remove_fragment(int dir_fd, int orphans_fd, const char *name)
+{
+	struct stat own, orphan;
+
+	if (fstatat(orphans_fd, name, &orphan, 0) != 0)
+		return errno == ENOENT ? 0 : -errno;
+	if (fstatat(dir_fd, name, &own, 0) != 0)
+		return -errno;
+	if (own.st_ino == orphan.st_ino || is_intact(orphans_fd, name, &orphan))
+		return 0;
+	if (!is_intact(dir_fd, name, &own))
+		return -EPERM;
+	return fsync(dir_fd) != 0 ? -errno : unlink_for(orphans_fd, name, DELETE_MOVED);
+}
+
 /* Its content may be durable only in a log so far. */
 static int link_as_orphan(int dir_fd, const char *name, const struct proof *p)
 {
@@ -142,6 +176,10 @@ static int link_as_orphan(int dir_fd, const char *name, const struct proof *p)
 	if (fd < 0)
 		return fd;
 	copy_label(dir_fd, fd);
+	int r = remove_fragment(dir_fd, fd, name);
+
+	if (r)
+		return r;
 	if (linkat(dir_fd, name, fd, name, 0) != 0 && errno != EEXIST)
 		return errno == ENOENT ? -EIO : -errno; /* which must not pass for a blob that is gone */
 	return sync_orphans(fd);
@@ -221,14 +259,6 @@ struct proof proof_of_orphan(uint64_t dataset, int64_t time_ns)
 }
 
 /* ---- the gate ---- */
-
-static int unlink_for(int dir_fd, const char *name, enum reason reason)
-{
-	if (unlinkat(dir_fd, name, 0) != 0)
-		return -errno;
-	counts[reason]++;
-	return 0;
-}
 
 int staging_delete(int dir_fd, const char *name, struct proof proof)
 {

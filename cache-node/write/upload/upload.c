@@ -741,8 +741,8 @@ static void describe_absence(struct upload *u, int result, NsRequest *q)
 	} else if (result == -EUCLEAN) {
 		q->error = EIO;
 		(void)err_set(&u->err, result,
-			      "its staged data is damaged, or on a failing disk; repair that disk, "
-			      "write the file again, or run larder pending --discard");
+			      "its staged data is damaged, or on a failing disk; repair that disk and "
+			      "restart its node, write the file again, or run larder pending --discard");
 	} else if (result == -ENODATA && a.state == HOLDER_PRESENT) {
 		q->outcome = NS_OUTCOME(REFUSED);
 		q->error = ENODATA;
