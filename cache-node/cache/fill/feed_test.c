@@ -80,15 +80,18 @@ static void only_the_last_borrower_of_a_fed_object_gets_offers(void **state)
 
 	attach(&first, o);
 	rig_read(o, "f", 10 * MB, BLOCK);
+	attach(&last,
+	       o); /* this takes the object's lock, under which a read is woken and its segment offered */
 	cache_feed_enable(o, true);
-	attach(&last, o);
 	cache_feed_detach(o, &first.base);
 	rig_read(o, "f", 50 * MB, BLOCK);
-	assert_int_equal(last.bytes, BLOCK);
 	cache_feed_detach(o, &last.base);
+	assert_int_equal(last.bytes, BLOCK);
 	rig_read(o, "f", 20 * MB, BLOCK);
 	assert_int_equal(first.bytes + last.bytes, BLOCK);
 	check_and_return(&last);
+	while (rig_is_writing(o))
+		sched_yield();
 }
 
 static void damage(struct rig *rig, enum tier_file file, uint64_t offset)
