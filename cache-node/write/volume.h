@@ -323,7 +323,7 @@ uint64_t volume_file_write_streak(struct volume_file *f, const struct volume_lis
 bool volume_is_of_directory(const struct volume *v);
 
 /* Whether its write mode is Cache. */
-bool volume_is_cache(const struct volume *v);
+bool volume_has_cache_mode(const struct volume *v);
 /* Whether its mounts are for pods, and not made by a user of this machine. */
 bool volume_serves_tenants(const struct volume *v);
 

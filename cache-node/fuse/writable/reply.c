@@ -86,7 +86,7 @@ struct fuse_attr rw_attr_of(const struct rw_session *s, const NsInode *n)
 		a.mode |= s->view.mode & S_ISGID;
 	/* The pods of one fsGroup share a cache, whatever their umask. A kubelet does the same to a volume when it mounts it. */
 	if (s->view.mode & S_ISGID && a.gid == s->view.gid && !(n->defaults & NS_ATTR(MODE)) &&
-	    volume_is_cache(s->volume))
+	    volume_has_cache_mode(s->volume))
 		a.mode |= (a.mode & S_IRWXU) >> 3;
 	if (S_ISDIR(n->mode)) /* 1 tells find(1) that the number of subdirectories is not known */
 		a.nlink = n->implicit || n->id == NS_ROOT ? 1 : 2 + (uint32_t)n->subdirectories;

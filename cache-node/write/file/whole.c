@@ -116,7 +116,7 @@ bool volume_file_is_evictable(struct volume_file *f)
 	return volume_evicts(f->volume);
 }
 
-bool volume_is_cache(const struct volume *v)
+bool volume_has_cache_mode(const struct volume *v)
 {
 	return volume_evicts(v);
 }
