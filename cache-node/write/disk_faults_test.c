@@ -80,6 +80,7 @@ static void write_all(void)
 
 static void start(uint32_t replicas, bool uses_log)
 {
+	struct volume_file *first = nullptr;
 	NsInode n;
 
 	world.spec.write.mode = WRITE_BACK;
@@ -93,7 +94,11 @@ static void start(uint32_t replicas, bool uses_log)
 		(void)find(enter(i), "out", &n);
 	fiber_sleep(NS_PER_S); /* both have a session by then */
 	must(make_directory(enter(0), "out"));
-	save(enter(0), "out/first", "first");
+	/* Unlike save(), this never takes so long that the delegation ends. */
+	must(create_file(enter(0), "out/first", &first));
+	must(append(first, "first"));
+	must(volume_sync_closed(first));
+	volume_close(first, true);
 	fibers.current->group = 0;
 }
 
@@ -567,11 +572,19 @@ static void a_disk_that_failed_to_open_is_used_after_a_restart(UNUSED void **sta
 	}
 }
 
+static void a_directory_is_synced_after_a_failed_attempt(UNUSED void **state)
+{
+	disk.fault = FAULT_LASTING;
+	disk.fails_at = 2;
+	*disk.calls = 0;
+	run_regression_seed(disk_is_replaced, 4711);
+}
+
 /* The disk fails to write a blob from the log, and the empty file becomes an orphan before the whole one does. */
 static void a_fragment_does_not_stand_for_its_blob(UNUSED void **state)
 {
 	disk.fault = FAULT_ONCE;
-	for (disk.fails_at = 30; disk.fails_at < 35; disk.fails_at++) {
+	for (disk.fails_at = 32; disk.fails_at < 37; disk.fails_at++) {
 		*disk.calls = 0;
 		run_regression_seed(masters_are_restored_after_power_cut, 4711);
 	}
@@ -597,6 +610,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(the_gate_takes_no_failed_step),
 		cmocka_unit_test(an_unreadable_blob_is_not_lost_by_a_restore),
 		cmocka_unit_test(a_disk_that_failed_to_open_is_used_after_a_restart),
+		cmocka_unit_test(a_directory_is_synced_after_a_failed_attempt),
 		cmocka_unit_test(a_fragment_does_not_stand_for_its_blob),
 	};
 

@@ -120,19 +120,12 @@ int staging_each_name(int dir_fd, int (*visit)(void *ctx, const char *name), voi
 	return r;
 }
 
+/* One that exists may be left from an attempt whose sync has failed. A disk that has become read-only can still be read. */
 static int make_directory(int parent_fd, const char *name)
 {
-	bool is_new = mkdirat(parent_fd, name, 0700) == 0;
-
-	if (!is_new && errno != EEXIST)
+	if ((mkdirat(parent_fd, name, 0700) != 0 && errno != EEXIST) ||
+	    (fsync(parent_fd) != 0 && errno != EROFS))
 		return -errno;
-	if (is_new && fsync(parent_fd) != 0) {
-		int r = -errno;
-
-		(void)unlinkat(parent_fd, name,
-			       AT_REMOVEDIR); /* or the next attempt would take it for durable */
-		return r;
-	}
 	int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
 	return fd < 0 ? -errno : fd;
 }
@@ -258,11 +251,13 @@ static int open_other(struct staging *s, const char *name)
 {
 	const struct staging_layout *layout = &s->space->layout;
 	size_t index = s->other_count++;
-	int fd = open_directory(layout->other_fds[index], name, false);
+	int fd = open_directory(layout->other_fds[index], name, index < layout->disk_count);
 
-	s->has_unopened_place |= fd < 0 && fd != -ENOENT;
-	if (fd == -ENOENT && index < layout->disk_count)
-		fd = open_directory(layout->other_fds[index], name, true);
+	if (fd < 0 && fd != -ENOENT) { /* one that could not be made has no blobs */
+		CLEANUP(fd_close) int existing = open_directory(layout->other_fds[index], name, false);
+
+		s->has_unopened_place |= existing != -ENOENT;
+	}
 	s->other_fds[index] = fd < 0 ? -1 : staging_is_same_place(fd, s->dir_fd) ? fd_close(fd) : fd;
 	if (s->other_fds[index] < 0)
 		return 0;
