@@ -3,7 +3,6 @@
 #include <stdatomic.h>
 
 #include "cache-node/cache/fill/fetch.h"
-#include "cache-node/cache/fill/rejection.h"
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
@@ -37,9 +36,10 @@ const struct cache_borrower *cache_feed_borrower(const struct cache_object *o)
 	return atomic_load(&o->borrower);
 }
 
+/* Pages that the kernel has got would outlast the failure of the file's checksum. */
 bool feed_is_running(const struct cache_object *o)
 {
-	return atomic_load(&o->is_fed) && atomic_load(&o->borrower);
+	return !o->has_checksum && atomic_load(&o->is_fed) && atomic_load(&o->borrower);
 }
 
 static void end_loan(struct work_item *job)
@@ -97,7 +97,7 @@ bool feed_offer(struct segment *s)
 	struct scheduler *scheduler = o->cache->scheduler;
 
 	ASSERT_LOCKED(&o->lock);
-	if (!feed_is_running(o) || object_fails_checksum(o))
+	if (!feed_is_running(o))
 		return false;
 	struct cache_borrower *b = atomic_load(&o->borrower);
 	struct lent_segment *l =

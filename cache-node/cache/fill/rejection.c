@@ -10,6 +10,8 @@
 
 static constexpr int64_t PAUSE_MIN_NS = NS_PER_S;
 static constexpr int64_t PAUSE_MAX_NS = 3600 * NS_PER_S;
+static constexpr uint64_t BYTES_PER_FIRST_SECOND = UINT64_C(16)
+						   << 20; /* every retry fetches the whole file */
 
 static uint64_t key_of(const struct cache_object *o)
 {
@@ -34,8 +36,9 @@ bool cache_object_awaits_checksum(struct cache_object *o)
 void rejection_add(struct cache_object *o)
 {
 	struct rejection *r = rejection_of(o);
+	int64_t first_ns = PAUSE_MIN_NS * (int64_t)(1 + o->size / BYTES_PER_FIRST_SECOND);
 	int64_t pause_ns =
-		object_fails_checksum(o) ? MIN(2 * atomic_load(&r->pause_ns), PAUSE_MAX_NS) : PAUSE_MIN_NS;
+		MIN(object_fails_checksum(o) ? 2 * atomic_load(&r->pause_ns) : first_ns, PAUSE_MAX_NS);
 
 	atomic_store(&r->pause_ns, pause_ns);
 	atomic_store(&r->retry_ns, clock_mono_ns() + pause_ns);

@@ -14,12 +14,13 @@ static void advance(struct append_order *o)
 		o->complete++;
 }
 
-void append_order_begin(struct append_order *o, uint64_t unique)
+void append_order_note_only_reader(struct append_order *o, uint64_t unique)
 {
-	if (o->has_begun || unique % 2)
+	if (unique % 2)
 		return;
 	o->has_begun = true;
 	o->complete = MAX(o->complete, number_of(unique));
+	advance(o);
 }
 
 void append_order_note_arrival(struct append_order *o, uint64_t unique)
@@ -32,15 +33,21 @@ void append_order_note_arrival(struct append_order *o, uint64_t unique)
 	advance(o);
 }
 
-bool append_order_add(struct append_order *o, struct ordered_append *a, uint64_t unique, uint64_t nodeid)
+void append_order_add(struct append_order *o, struct ordered_append *a, uint64_t unique, uint64_t nodeid)
 {
-	bool is_awaited = false;
+	uint64_t number = number_of(unique);
 
-	*a = (struct ordered_append){o->appends, number_of(unique), nodeid, number_of(unique) < o->given_up};
-	for (const struct ordered_append *other = o->appends; other; other = other->next)
-		is_awaited |= other->nodeid == nodeid && other->number > a->number;
+	*a = (struct ordered_append){o->appends, number, nodeid,
+				     number < o->given_up[nodeid % LENGTH(o->given_up)]};
 	o->appends = a;
-	return is_awaited;
+}
+
+bool append_order_is_awaited(const struct append_order *o, const struct ordered_append *a)
+{
+	for (const struct ordered_append *other = o->appends; other; other = other->next)
+		if (other->nodeid == a->nodeid && other->number > a->number)
+			return true;
+	return false;
 }
 
 void append_order_remove(struct append_order *o, struct ordered_append *a)
@@ -62,7 +69,7 @@ enum append_turn append_order_turn(const struct append_order *o, const struct or
 
 void append_order_give_up(struct append_order *o, const struct ordered_append *a)
 {
-	o->given_up = MAX(o->given_up, a->number);
+	o->given_up[a->nodeid % LENGTH(o->given_up)] = a->number;
 	o->complete = MAX(o->complete, a->number);
 	advance(o);
 }

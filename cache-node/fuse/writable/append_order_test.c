@@ -10,7 +10,8 @@
 static bool arrive(struct append_order *o, struct ordered_append *a, uint64_t unique, uint64_t nodeid)
 {
 	append_order_note_arrival(o, unique);
-	return append_order_add(o, a, unique, nodeid);
+	append_order_add(o, a, unique, nodeid);
+	return append_order_is_awaited(o, a);
 }
 
 static void pieces_run_in_the_order_of_their_ids(UNUSED void **state)
@@ -34,7 +35,7 @@ static void pieces_run_in_the_order_of_their_ids(UNUSED void **state)
 static void a_piece_that_was_given_up_is_known_as_overtaken(UNUSED void **state)
 {
 	struct append_order o = {};
-	struct ordered_append late, early, next;
+	struct ordered_append late, early, next, other_file;
 
 	assert_false(arrive(&o, &early, 4, 1));
 	assert_false(arrive(&o, &next, 6, 1));
@@ -44,12 +45,25 @@ static void a_piece_that_was_given_up_is_known_as_overtaken(UNUSED void **state)
 	assert_int_equal(append_order_turn(&o, &next), APPEND_RUNS);
 	assert_true(arrive(&o, &late, 2, 1));
 	assert_true(late.is_overtaken);
+	assert_false(arrive(&o, &other_file, 2, 2));
+	assert_false(other_file.is_overtaken);
+}
+
+static void the_only_reader_waits_for_no_withdrawn_request(UNUSED void **state)
+{
+	struct append_order o = {};
+	struct ordered_append a;
+
+	append_order_note_only_reader(&o, 100);
+	assert_false(arrive(&o, &a, 100, 1));
+	assert_int_equal(append_order_turn(&o, &a), APPEND_RUNS);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = {cmocka_unit_test(pieces_run_in_the_order_of_their_ids),
-					   cmocka_unit_test(a_piece_that_was_given_up_is_known_as_overtaken)};
+					   cmocka_unit_test(a_piece_that_was_given_up_is_known_as_overtaken),
+					   cmocka_unit_test(the_only_reader_waits_for_no_withdrawn_request)};
 
 	return cmocka_run_group_tests(tests, nullptr, nullptr);
 }

@@ -395,18 +395,19 @@ static void enqueue(struct rw_dispatcher *d, struct task *t)
 	list_push_back(&d->queues[t->class], &t->link);
 }
 
-static bool is_direct_append(const struct fuse_in_header *in)
+static bool is_append(const struct fuse_in_header *in)
 {
-	return in->opcode == FUSE_WRITE && (((const struct fuse_write_in *)(in + 1))->flags &
-					    (O_APPEND | O_DIRECT)) == (O_APPEND | O_DIRECT);
+	const struct fuse_write_in *write = (const void *)(in + 1);
+
+	return in->opcode == FUSE_WRITE && write->flags & O_APPEND &&
+	       !(write->write_flags & FUSE_WRITE_CACHE);
 }
 
-/* The later pieces may have all threads of the class. */
 static void note_order(struct rw_dispatcher *d, struct task *t, const struct fuse_in_header *in)
 {
 	append_order_note_arrival(&d->append_order, in->unique);
-	if (is_direct_append(in) && append_order_add(&d->append_order, &t->append, in->unique, in->nodeid))
-		t->class = CLASS_IMMEDIATE;
+	if (is_append(in))
+		append_order_add(&d->append_order, &t->append, in->unique, in->nodeid);
 	if (d->append_order.appends)
 		(void)pthread_cond_broadcast(&d->append_turn);
 }
@@ -429,6 +430,8 @@ static void admit(struct rw_dispatcher *d, struct task *t)
 		move_to_spool(d, t);
 	t->keeps_buffer = slot->state == RW_IN_BUFFER;
 	d->kept_buffers += t->keeps_buffer;
+	if (t->append.number && append_order_is_awaited(&d->append_order, &t->append))
+		t->class = CLASS_IMMEDIATE; /* the later pieces may have all threads of its class */
 	enqueue(d, t);
 }
 
@@ -454,7 +457,8 @@ static void read_request(struct rw_dispatcher *d)
 	if (slot->state == RW_FREE) {
 		free_slot(d, t);
 	} else {
-		append_order_begin(&d->append_order, request_in(d, slot)->unique);
+		if (!d->reading)
+			append_order_note_only_reader(&d->append_order, request_in(d, slot)->unique);
 		admit(d, t);
 	}
 	if (!is_mounted && !d->ended)

@@ -249,7 +249,7 @@ static int sync_handle(struct rw_request *r)
 	return result;
 }
 
-/* The kernel follows a synchronous write with an FSYNC, unless the handle has direct I/O or the call is asynchronous, which takes
+/* The kernel follows a synchronous write with an FSYNC, unless the handle has direct I/O or the call is asynchronous and has
  * O_DIRECT. O_SYNC includes the bit of O_DSYNC. */
 static int sync_if_asked(struct rw_request *r, const struct fuse_write_in *in)
 {
@@ -274,7 +274,7 @@ int rw_write(struct rw_request *r)
 	int result = in->size > r->rest_len ? -EIO : 0; /* its spool file is lost */
 	if (!result && in->write_flags & FUSE_WRITE_KILL_SUIDGID)
 		result = clear_setid(r, r->open->file);
-	if (!result && appends && in->flags & O_DIRECT)
+	if (!result && appends)
 		result = rw_dispatcher_await_turn(r->session->dispatcher, r->interrupted);
 	if (!result)
 		result = rw_write_coherently(r, &w);

@@ -2,6 +2,7 @@
  * Decodes a request, runs its operation and sends the reply.
  */
 #include <errno.h>
+#include <fcntl.h>
 #include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -165,12 +166,24 @@ static bool is_interrupted(const void *request)
 	return *((const struct rw_request *)request)->interrupted;
 }
 
+/* The kernel sends the requests of direct I/O in the background, and interrupts none of those. */
+static bool may_be_in_background(const struct rw_request *r)
+{
+	if (!r->open || (r->in.opcode != FUSE_READ && r->in.opcode != FUSE_WRITE))
+		return false;
+	uint32_t flags = r->in.opcode == FUSE_READ ? ((const struct fuse_read_in *)r->arg)->flags
+						   : ((const struct fuse_write_in *)r->arg)->flags;
+
+	return flags & O_DIRECT || rw_handle_of(r->session, r->open)->flags & RW_HANDLE_DIRECT;
+}
+
 /* The INTERRUPT of a repeated request may have gone to the former worker, and a process that is exiting may cause none. */
 static bool is_killed(const void *request)
 {
 	const struct rw_request *r = request;
 	struct rw_signal_poll *last = r->signal_poll;
-	bool may_be = *r->interrupted || r->slot->once.repeated || r->in.opcode == FUSE_FLUSH;
+	bool may_be = *r->interrupted || r->slot->once.repeated || r->in.opcode == FUSE_FLUSH ||
+		      may_be_in_background(r);
 
 	rw_dispatcher_set_aside(r->session->dispatcher, r->interrupted); /* only a long wait asks */
 	if (may_be && !last->is_fatal && clock_mono_ns() >= last->next_ns) {

@@ -366,7 +366,7 @@ static int check_database(struct volume_file *f, bool write)
 {
 	CLEANUP(content_unref) struct content *c = file_content(f);
 
-	return (write ? mirror_check_pair : mirror_check_log)(file_volume(f), c->reply->inode);
+	return (write ? mirror_check_known_pair : mirror_check_log)(file_volume(f), c->reply->inode);
 }
 
 /* A failure ends with the last close of the earlier writers, which may be under way. */

@@ -147,21 +147,25 @@ int mirror_check_log(struct volume *v, const NsInode *n)
 		       : 0;
 }
 
-static int check_log_of(struct volume *v, const NsInode *database, const char *suffix)
+static int check_log_of(struct volume *v, const NsInode *database, const char *suffix, bool imports)
 {
 	CLEANUP(ns_reply_free) NsReply *log = nullptr;
 	char name[NS_NAME_MAX + 1];
 
 	if ((size_t)snprintf(name, sizeof name, "%s%s", database->name, suffix) >= sizeof name)
 		return 0;
-	int r = mirror_lookup(v, nullptr, database->parent, name, &log);
+	int r = imports ? mirror_lookup(v, nullptr, database->parent, name, &log)
+			: volume_send(
+				  v, nullptr,
+				  (NsRequest){NS_REQUEST(LOOKUP), .inode = database->parent, .path = name},
+				  &log);
 
 	if (r)
-		return is_absent(r) ? 0 : r;
+		return is_absent(r) || (r == -EAGAIN && !imports) ? 0 : r;
 	return is_stored_data(log->inode) ? compare(v, log->inode, database) : 0;
 }
 
-int mirror_check_pair(struct volume *v, const NsInode *n)
+static int check_pair(struct volume *v, const NsInode *n, bool imports)
 {
 	int r = 0;
 
@@ -170,8 +174,19 @@ int mirror_check_pair(struct volume *v, const NsInode *n)
 	if (!n->imported_bytes || !is_stored_data(n))
 		return 0;
 	for (const char *const *suffix = database_log_suffixes; !r && *suffix; suffix++)
-		r = check_log_of(v, n, *suffix);
+		r = check_log_of(v, n, *suffix, imports);
 	return r;
+}
+
+/* Hardly any file is a database, so an outage of the store holds up only those with a log that is known. */
+int mirror_check_pair(struct volume *v, const NsInode *n)
+{
+	return check_pair(v, n, !store_is_failing(v));
+}
+
+int mirror_check_known_pair(struct volume *v, const NsInode *n)
+{
+	return check_pair(v, n, false);
 }
 
 /* An import has replaced a log that gives -ESTALE, which the walk would take for a removed directory. */

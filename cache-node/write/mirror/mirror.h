@@ -20,7 +20,10 @@
 /* The same if @n is either of the two. Call it before a change of @n, whose upload would replace the evidence. */
 [[nodiscard]] int mirror_check_pair(struct volume *v, const NsInode *n);
 
-/* The same for what is at @name, if anything. With @descends, for all that is below it. */
+/* The same without asking the store for names. That is enough for a writer, since SQLite and DuckDB open the log first. */
+[[nodiscard]] int mirror_check_known_pair(struct volume *v, const NsInode *n);
+
+/* As mirror_check_pair(), for what is at @name, if anything. With @descends, for all that is below it. */
 [[nodiscard]] int mirror_check_pairs_at(struct volume *v, struct volume_name name, bool descends);
 
 #define TAG_OUTDATES_ANY 0u /* in place of the id of an object, for a copy of such a log */

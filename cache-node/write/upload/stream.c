@@ -9,6 +9,7 @@
 
 #include "cache-node/write/upload/private.h"
 #include "common/base/cpus.h"
+#include "common/base/list.h"
 #include "common/base/mem.h"
 #include "common/namespace/policy.h"
 
@@ -25,17 +26,20 @@ struct stream {
 	uint32_t written, started; /* whole parts. These and the next: file.op, until `final` is set */
 	bool outdated[SOURCE_PARTS_MAX];
 
-	pthread_mutex_t beginning; /* held while the first part sets the next three */
+	pthread_mutex_t beginning; /* held while the first part sets the next four */
 	struct content *start;     /* owned; has the path */
 	struct source_writer writer;
+	bool lacks_metadata;          /* as in source_attributes */
 	struct source_upload *upload; /* owned */
 
-	pthread_mutex_t lock; /* a leaf; guards the rest */
+	pthread_mutex_t lock; /* guards the rest */
 	pthread_cond_t idle;
-	unsigned running, file_readers;
+	struct list waiting; /* parts. Only a window of them is in the pool, so that streams take turns */
+	unsigned window, running, file_readers;
 };
 
 struct part {
+	struct list link;
 	struct work_item work;
 	struct stream *stream;
 	uint32_t index;
@@ -95,10 +99,14 @@ static bool expects_rename(const struct volume *v, const char *path)
 	       strstr(path, "/.") || strstr(path, "tmp");
 }
 
-/* A file system would show the parts as a temporary file, perhaps before their directory has its mode. */
+/* A file system would show the parts as a temporary file, perhaps before their directory has its mode. Only a claim can
+ * say what a file may inherit from an object at another key. */
 static bool suits_write_back(const struct stream *s)
 {
-	return !(source_capabilities(s->writer.source) & SOURCE_HAS_DIRECTORIES) &&
+	const NsObject *original = s->start->reply->inode->object;
+
+	return (!original || strcmp(original->path, s->start->reply->path) == 0) &&
+	       !(source_capabilities(s->writer.source) & SOURCE_HAS_DIRECTORIES) &&
 	       !expects_rename(s->volume, s->start->reply->path);
 }
 
@@ -123,7 +131,10 @@ static int begin_upload(struct stream *s)
 	/* Stores take the metadata at the start, so the object gets the time of this write. */
 	s->start->reply->inode->mtime = clock_wall_ns();
 	upload_tag(v, s->start->reply, random_id(), tag);
-	send_attributes_init(&a, &(struct send_request){.content = s->start, .key = key, .tag = tag});
+	send_attributes_init(&a, &(struct send_request){.content = s->start,
+							.key = key,
+							.tag = tag,
+							.lacks_metadata = &s->lacks_metadata});
 	return source_upload_begin(&s->writer, key, &a.attributes, &s->upload, &err);
 }
 
@@ -135,10 +146,30 @@ static int send_part(struct part *p)
 	int r = is_canceled(s) ? -ECANCELED : begin_upload(s);
 	if (r)
 		return r;
-	blocking_pool_resize(&s->volume->streams,
-			     MAX(source_part_window(s->writer.source), STREAMED_PARTS_MIN));
+	unsigned window = MAX(source_part_window(s->writer.source), STREAMED_PARTS_MIN);
+
+	blocking_pool_resize(&s->volume->streams, window);
+	(void)pthread_mutex_lock(&s->lock);
+	s->window = window;
+	(void)pthread_mutex_unlock(&s->lock);
 	return source_upload_part(s->upload, p->index, p->index * SOURCE_PART_BYTES,
 				  &(struct source_body){p->size, read_part, p}, &err);
+}
+
+static void run_waiting_parts(struct stream *s)
+{
+	ASSERT_LOCKED(&s->lock);
+	while (!list_empty(&s->waiting) && (s->cancel || s->running < s->window)) {
+		struct part *p = LIST_ENTRY(s->waiting.next, struct part, link);
+
+		list_remove(&p->link);
+		if (s->cancel) {
+			(void)mem_free(p);
+			continue;
+		}
+		s->running++;
+		blocking_pool_add(&s->volume->streams, &p->work);
+	}
 }
 
 static void run_part(struct work_item *work)
@@ -151,6 +182,7 @@ static void run_part(struct work_item *work)
 	(void)mem_free(p);
 	LOCK_GUARD(&s->lock);
 	s->running--;
+	run_waiting_parts(s);
 	(void)pthread_cond_signal(&s->idle);
 }
 
@@ -166,10 +198,9 @@ static void start_part(struct stream *s, uint32_t index, uint64_t file_size)
 			   .stream = s,
 			   .index = index,
 			   .size = MIN(SOURCE_PART_BYTES, file_size - index * SOURCE_PART_BYTES)};
-	(void)pthread_mutex_lock(&s->lock);
-	s->running++;
-	(void)pthread_mutex_unlock(&s->lock);
-	blocking_pool_add(&s->volume->streams, &p->work);
+	LOCK_GUARD(&s->lock);
+	list_push_back(&s->waiting, &p->link);
+	run_waiting_parts(s);
 }
 
 static uint64_t count_parts(uint64_t size)
@@ -224,6 +255,8 @@ static struct stream *stream_new(struct volume_file *f)
 		return nullptr;
 	s->volume = file_volume(f);
 	s->file = f;
+	s->window = STREAMED_PARTS_MIN;
+	list_init(&s->waiting);
 	s->inode = file_id(f);
 	s->is_speculative = !volume_writes_through(s->volume);
 	(void)pthread_mutex_init(&s->beginning, nullptr);
@@ -330,7 +363,8 @@ static bool fits(const struct stream *s, const struct send_request *q)
 	    strcmp(start->path, q->change->path) != 0 || start->totals->clock_ns < q->change->settled_ns)
 		return false;
 	if (s->is_speculative)
-		return object_time(start->inode) == object_time(n) && !has_old_rights(start->inode, n);
+		return !q->change->joint && object_time(start->inode) == object_time(n) &&
+		       !has_old_rights(start->inode, n);
 	/* The temporary file has the earlier mode. */
 	return volume_spec(s->volume)->sources->kind != SOURCE_FILE || start->inode->mode == n->mode;
 }
@@ -363,6 +397,8 @@ int stream_complete(const struct send_request *q, struct source_object *ret, str
 	s->request = q;
 	if (send_rest(s, n->size) != 0)
 		return -ENOENT;
+	if (q->lacks_metadata)
+		*q->lacks_metadata |= s->lacks_metadata;
 	c->sent_old_rights = has_old_rights(s->start->reply->inode, n);
 	source_upload_set_writer(s->upload, q->writer); /* which ends with the claim */
 	int r = source_upload_complete(s->upload, (uint32_t)count_parts(n->size), q->condition, ret, err);
