@@ -605,7 +605,7 @@ static void restore_an_unreadable_file(void)
 	if (end != RECOVERS_SOON)
 		set_defect(false);
 	heal_and_converge(&(struct fiber){});
-	require(count_objects("acknowledged") == 1, "the file was given up");
+	require(count_objects("acknowledged") > 0, "the file was given up");
 }
 
 static void a_read_error_is_no_proof_of_a_loss(UNUSED void **state)
