@@ -177,6 +177,21 @@ def test_a_mismatched_pair_stays_refused_until_it_is_replaced(instance, origin):
         assert (app / name).read_bytes() == b"restored"
 
 
+@pytest.mark.long
+def test_an_append_to_another_file_asks_the_store_for_no_log(instance, origin):
+    origin.put("rows/a.csv", b"1\n")
+    with S3Front(origin.endpoint) as front:
+        path = instance.start(document(source("s3", front.url), write={"mode": "WriteBack", "replicas": 1})).mount / "rows/a.csv"
+        assert path.read_bytes() == b"1\n"
+        requests = []
+        front.refuses = lambda r: requests.append(r.path)
+        with open(path, "ab") as f:
+            f.write(b"2\n")
+        instance.cli("flush", "data", check=0)
+    assert [path for path in requests if "a.csv" in path]
+    assert not [path for path in requests if "wal" in path or "journal" in path]
+
+
 @pytest.mark.parametrize("arrives", ["restored", "late"])
 def test_only_the_unanswered_request_of_an_upload_counts_as_late(instance, origin, arrives):
     def drop_the_first(r):

@@ -93,6 +93,15 @@ def test_a_mode_and_time_that_come_last_are_stored_without_a_copy(origin, instan
     assert (origin.stats()["copied"], open_uploads(origin)) == (0, 0)
 
 
+def test_a_mode_that_the_object_has_no_room_for_fails_the_flush(origin, instance):
+    origin.put("other", b"")
+    origin.request("PUT", "/bucket/file", b"1", {"x-amz-meta-notes": "n" * 1900})
+    with open(start(origin, instance) / "file", "wb", buffering=0) as f:
+        os.fchmod(f.fileno(), 0o600)
+        write_and_await_parts(origin, f)
+    assert "the store has no room for its mode" in instance.cli("flush", "data", check=1).stderr
+
+
 def test_a_killed_save_leaves_the_earlier_checkpoint(origin, instance):
     root = start(origin, instance)
     (root / "model.pt").write_bytes(DATA[::-1])

@@ -94,6 +94,22 @@ static void only_the_last_borrower_of_a_fed_object_gets_offers(void **state)
 		sched_yield();
 }
 
+static void a_file_with_a_checksum_is_not_offered(void **state)
+{
+	struct rig *rig = *state;
+	CLEANUP(cache_put) struct cache_object *o = rig_get(rig, "f", SIZE);
+	struct test_borrower b;
+
+	o->has_checksum = true;
+	attach(&b, o);
+	cache_feed_enable(o, true);
+	rig_read(o, "f", 50 * MB, BLOCK);
+	cache_feed_detach(o, &b.base);
+	assert_int_equal(b.bytes, 0);
+	while (rig_is_writing(o))
+		sched_yield();
+}
+
 static void damage(struct rig *rig, enum tier_file file, uint64_t offset)
 {
 	const char *path = rig_path(rig, "f", SIZE, file);
@@ -160,6 +176,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		T(loans_slow_the_load_and_no_read),
 		T(only_the_last_borrower_of_a_fed_object_gets_offers),
+		T(a_file_with_a_checksum_is_not_offered),
 		T(the_read_back_finds_damage_in_each_range),
 		T(after_a_reboot_no_file_with_a_damaged_range_is_handed_out),
 	};
