@@ -17,6 +17,8 @@
 #include "common/base/fd.h"
 #include "common/base/human.h"
 #include "common/base/quantity.h"
+#include "common/dataset/glob.h"
+#include "common/namespace/messages.h"
 #include "common/message.h"
 
 #define ACTION(name)    LARDER__V1__PENDING_REQUEST__ACTION__##name
@@ -300,6 +302,66 @@ static int copy_orphan(struct pending *p, int fd, struct err *err)
 	return r;
 }
 
+static bool is_path(ProtobufCBinaryData listed, ProtobufCBinaryData typed)
+{
+	const char *path = glob_trim((const char *)typed.data, &typed.len);
+
+	return listed.len && listed.len == typed.len && memcmp(listed.data, path, typed.len) == 0;
+}
+
+struct kept_copy {
+	uint8_t path[PATH_MAX];
+	size_t len;      /* 0: no killed writer has left one */
+	bool is_pending; /* the file itself is not uploaded yet */
+};
+
+static void note_kept_copy(const Larder__V1__PendingItem *item, ProtobufCBinaryData file,
+			   struct kept_copy *copy)
+{
+	if (is_path(item->source, file) &&
+	    memmem(item->path.data, item->path.len, NS_KEPT_PREFIX, strlen(NS_KEPT_PREFIX))) {
+		copy->len = MIN(item->path.len, sizeof copy->path);
+		memcpy(copy->path, item->path.data, copy->len);
+	} else if (is_path(item->path, file) && strcmp(item->state, "undone") != 0) {
+		copy->is_pending = true;
+	}
+}
+
+static int find_kept_copy(struct pending *p, struct kept_copy *ret, struct err *err)
+{
+	CLEANUP(message_free) ProtobufCMessage *last = nullptr;
+
+	do {
+		CLEANUP(message_free) ProtobufCMessage *previous = TAKE(last);
+		int r = ask(p, &last, err);
+		p->request.cursor = (ProtobufCBinaryData){};
+		if (r)
+			return r;
+		const Larder__V1__PendingReply *page = (const void *)last;
+		for (size_t i = 0; i < page->n_items; i++)
+			note_kept_copy(page->items[i], p->request.path, ret);
+		p->request.cursor = page->cursor;
+	} while (p->request.cursor.len);
+	return 0;
+}
+
+/* As with --restore and --discard, a file's name stands for its kept copy, unless it has a pending change. */
+static int copy_change(struct pending *p, int fd, struct err *err)
+{
+	struct kept_copy copy = {};
+
+	int r = find_kept_copy(p, &copy, err);
+	if (r)
+		return r;
+	if (copy.len)
+		term_line(stderr, "larder: note: saving the %skept copy /%.*s",
+			  copy.is_pending ? "pending file, and not its " : "", (int)copy.len, copy.path);
+	return node_cat(p->node, &p->name,
+			copy.len && !copy.is_pending ? (ProtobufCBinaryData){copy.len, copy.path}
+						     : p->request.path,
+			fd, err);
+}
+
 static int save(struct pending *p, const char *file, struct err *err)
 {
 	bool to_stdout = strcmp(file, "-") == 0;
@@ -308,8 +370,7 @@ static int save(struct pending *p, const char *file, struct err *err)
 
 	if (fd < 0)
 		return err_set(err, -errno, "%s: %s", file, err_text(-errno));
-	int r = p->options->orphan ? copy_orphan(p, fd, err)
-				   : node_cat(p->node, &p->name, p->request.path, fd, err);
+	int r = p->options->orphan ? copy_orphan(p, fd, err) : copy_change(p, fd, err);
 	if (!r && !to_stdout && fsync(fd) < 0)
 		r = err_set(err, -errno, "%s: %s", file, err_text(-errno));
 	if (r && !to_stdout)

@@ -252,6 +252,7 @@ def test_a_killed_writer_leaves_what_it_wrote_and_the_closed_version_is_out_of_s
     assert copy.read_bytes() == GOOD and sorted(os.listdir(root)) == ["MODEL.PT", "s.json"]
     assert "written as /d/s.json" in instance.cli("pending", check=0).stdout and "kept" in instance.cli("leftovers", "data").stdout
     instance.cli("pending", f"data:/d/{copy.name}", "--save", instance.folder / "saved", check=0)
+    assert instance.cli("pending", "data:/d/s.json", "--save", "-", check=0).stdout.encode() == GOOD
     instance.cli("pending", "data:/d/s.json", "--restore", check=0)
     assert (root / "s.json").read_bytes() == (instance.folder / "saved").read_bytes() == GOOD
 
@@ -259,6 +260,7 @@ def test_a_killed_writer_leaves_what_it_wrote_and_the_closed_version_is_out_of_s
     assert (root / "MODEL.PT").read_bytes() == GOOD
     instance.cli("flush", "data", check=1)
     assert "MODEL.PT: its writer was killed" in instance.cli("flush", "data", check=0).stderr
+    assert instance.cli("pending", "data:/d/MODEL.PT", "--save", "-", check=0).stdout == "half"
     instance.cli("flush", "data:/d", check=1)
     kill("s.json", b"5")
     shutil.rmtree(root)
