@@ -181,6 +181,20 @@ def test_known_rights_outlast_a_sync_while_the_store_is_down(instance, origin):
     origin.heal()
 
 
+@pytest.mark.long
+def test_a_sync_after_a_short_outage_shows_what_the_store_has(instance, origin):
+    origin.put("old", b"1")
+    root = instance.start(writable(origin)).mount
+    assert os.listdir(root) == ["old"]
+    instance.cli("sync", "data", check=0)
+    origin.fault(match="list-type", status=503)
+    assert os.listdir(root) == ["old"]
+    origin.heal()
+    origin.put("late", b"2")
+    instance.cli("sync", "data", check=0)
+    assert (root / "late").read_bytes() == b"2"
+
+
 @pytest.mark.parametrize("were_known", [False, True])
 def test_a_refused_request_for_rights_fails_the_lookup(instance, origin, were_known):
     paths = [instance.mount / f"dir/{i:02}" for i in range(20)]

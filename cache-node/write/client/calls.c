@@ -144,6 +144,7 @@ static void note_totals(struct volume_client *c, const NsReply *reply)
 					   .metadata_share = ns_metadata_share(reply),
 					   .clock_ns = t->clock_ns,
 					   .restored_ns = t->restored_ns,
+					   .expired_ns = t->expired_ns,
 					   .survey_ns = t->survey_ns,
 					   .surveyed_ns = t->surveyed_ns,
 					   .last_survey_ns = ns_last_survey_ns(t)};

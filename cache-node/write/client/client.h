@@ -14,6 +14,7 @@ struct volume_totals {
 	uint64_t quiet_conflicts, markers, doubled_bytes, winners, unanswered;
 	uint64_t metadata_bytes, metadata_share; /* what was written; the dataset's share of its group */
 	int64_t clock_ns, restored_ns, survey_ns, surveyed_ns;
+	int64_t expired_ns;
 	int64_t last_survey_ns; /* also of those that ask only some nodes */
 };
 

@@ -66,7 +66,7 @@ void store_note_probe(struct volume *v, const NsTotals *totals);
 bool store_enforces_conditions(struct volume *v); /* false until this node has claimed an upload */
 /* The condition that the store has @known, or nothing if that is NULL. */
 struct source_condition store_condition(const NsObject *known);
-/* Whether the store has failed lately. Requests that a caller can do without are then left out. */
+/* Whether the store has failed lately, and no sync has followed. Requests that a caller can do without are then left out. */
 bool store_is_failing(const struct volume *v);
 void store_note_failure(struct volume *v);
 /* The Object.written_ns for the store's time @time_ns. Only in S3 does a write of the same bytes keep the validator. */

@@ -43,7 +43,8 @@ struct revalidation {
 struct volume_mirror {
 	atomic_bool knows_root; /* its rights */
 	_Atomic int64_t failing_until_ns;
-	_Atomic uint64_t enforcing_store; /* hash of the source, if that enforces conditional writes */
+	_Atomic int64_t expired_at_failure_ns; /* Totals.expired_ns then */
+	_Atomic uint64_t enforcing_store;      /* hash of the source, if that enforces conditional writes */
 	_Atomic uint64_t uploads_ended;
 	atomic_uint refresh_count;         /* queued or running */
 	_Atomic uint64_t walked_dir;       /* the last one whose entries were asked for all at once */

@@ -15,11 +15,13 @@
 
 bool store_is_failing(const struct volume *v)
 {
-	return clock_mono_ns() < v->mirror->failing_until_ns;
+	return clock_mono_ns() < v->mirror->failing_until_ns &&
+	       volume_totals(v).expired_ns == v->mirror->expired_at_failure_ns;
 }
 
 void store_note_failure(struct volume *v)
 {
+	v->mirror->expired_at_failure_ns = volume_totals(v).expired_ns;
 	v->mirror->failing_until_ns = clock_mono_ns() + STALL_TIMEOUT_NS;
 }
 
