@@ -22,8 +22,8 @@ import rows
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 # What `make bench` runs without ROW=: the questions that users ask. Shell patterns.
-DEFAULT_ROWS = ["job-*", "read-*", "registry-*", "hot-seq", "versus-*", "copies-*", "far-model", "s3-4k", "s3-put", "kv-hits",
-                "kv-stores", "kv-reads", "kv-evicting", "kv-slowest"]
+DEFAULT_ROWS = ["job-*", "read-*", "writable-*", "registry-*", "hot-seq", "versus-*", "copies-*", "far-model", "s3-4k",
+                "s3-put", "kv-hits", "kv-stores", "kv-scratch", "kv-reads", "kv-evicting", "kv-slowest"]
 
 
 def is_selected(row, names):
@@ -62,7 +62,7 @@ def run_row(ctx, row, verbose):
     done.seconds = time.monotonic() - start
     done.cpu, done.load, done.steal = ctx.take_costs()
     done.peaks = ctx.watch.take_peaks()
-    if row.name != "far-model" and not row.name.startswith("read-"):  # those have the buffers of a large node
+    if row.name not in ("far-model", "writable-stored") and not row.name.startswith("read-"):  # those have the buffers of a large node
         ctx.peak_node = max(ctx.peak_node, done.peaks.get("larder-node", 0))
     return done
 
