@@ -145,6 +145,11 @@ int check_files(const struct check_input *in, FILE *out, FILE *errors)
 			const struct dataset *d = files[i]->datasets[j];
 			write_dataset(d, files, count, out);
 			failed = !replicas_fit(files[i]->datasets[j], in->nodes, out, errors) || failed;
+			if (in->standalone && d->volume.pin)
+				(void)fprintf(
+					out,
+					"note %s/%s: volume.pin applies to pods; use larder mount --pin\n",
+					d->namespace_, d->name);
 			if (in->standalone && !failed)
 				failed = !has_credentials(d, label_of(in, i), files, count, errors);
 		}

@@ -32,6 +32,7 @@ def await_cached(instance, path):
 def test_train(origin, instance, start):
     origin.put("samples/train/0.jpg", b"image")
     mount = start("train")
+    assert "use larder mount --pin" in instance.output()
     await_cached(instance, "samples:/train/0.jpg")
     origin.reset()
     assert (mount / "train/0.jpg").read_bytes() == b"image" and origin.stats()["bytes"] == 0

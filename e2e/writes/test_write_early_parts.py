@@ -67,6 +67,14 @@ def test_temporary_names_and_small_nodes_send_nothing_early(origin, instance, na
     assert origin.stats()["uploaded"] < len(DATA) + MIB
 
 
+def test_a_copy_that_keeps_its_attributes_is_sent_once(origin, instance, folder):
+    (folder / "original").write_bytes(DATA)
+    subprocess.run(["cp", "-p", folder / "original", start(origin, instance) / "copy"], check=True)
+    flush(instance)
+    assert is_stored(origin, {"copy": DATA})
+    assert origin.stats()["uploaded"] < len(DATA) + MIB
+
+
 def test_a_job_that_deletes_its_files_pays_once(origin, instance):
     root = start(origin, instance)
     with open(root / "first", "wb", buffering=0) as f:
@@ -97,7 +105,7 @@ def test_a_mode_that_the_object_has_no_room_for_fails_the_flush(origin, instance
     origin.put("other", b"")
     origin.request("PUT", "/bucket/file", b"1", {"x-amz-meta-notes": "n" * 1900})
     with open(start(origin, instance) / "file", "wb", buffering=0) as f:
-        os.fchmod(f.fileno(), 0o600)
+        os.fchmod(f.fileno(), 0o640)
         write_and_await_parts(origin, f)
     assert "the store has no room for its mode" in instance.cli("flush", "data", check=1).stderr
 

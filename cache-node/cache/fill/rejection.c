@@ -10,8 +10,8 @@
 
 static constexpr int64_t PAUSE_MIN_NS = NS_PER_S;
 static constexpr int64_t PAUSE_MAX_NS = 3600 * NS_PER_S;
-static constexpr uint64_t BYTES_PER_FIRST_SECOND = UINT64_C(16)
-						   << 20; /* every retry fetches the whole file */
+/* Every retry fetches the whole file. */
+static constexpr uint64_t BYTES_PER_FIRST_SECOND = UINT64_C(16) << 20;
 
 static uint64_t key_of(const struct cache_object *o)
 {

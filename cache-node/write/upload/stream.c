@@ -99,6 +99,12 @@ static bool expects_rename(const struct volume *v, const char *path)
 	       strstr(path, "/.") || strstr(path, "tmp");
 }
 
+/* cp -p, mv and tar keep a file private until its last byte, and then give it a mode and a time. */
+static bool expects_attributes(const NsInode *n)
+{
+	return !(n->defaults & NS_ATTR(MODE)) && !(n->mode & (S_IRWXG | S_IRWXO));
+}
+
 /* A file system would show the parts as a temporary file, perhaps before their directory has its mode. Only a claim can
  * say what a file may inherit from an object at another key. */
 static bool suits_write_back(const struct stream *s)
@@ -107,6 +113,7 @@ static bool suits_write_back(const struct stream *s)
 
 	return (!original || strcmp(original->path, s->start->reply->path) == 0) &&
 	       !(source_capabilities(s->writer.source) & SOURCE_HAS_DIRECTORIES) &&
+	       !expects_attributes(s->start->reply->inode) &&
 	       !expects_rename(s->volume, s->start->reply->path);
 }
 
