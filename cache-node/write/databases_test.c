@@ -117,6 +117,7 @@ static int change_pair(const char *dir, const char *log)
 	default:
 		break;
 	}
+	(void)!find(enter(1), log, &n); /* as the database does before it writes */
 	int r = open_path(enter(1), file.s, true, &f);
 
 	if (!r)

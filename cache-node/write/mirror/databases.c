@@ -147,6 +147,20 @@ int mirror_check_log(struct volume *v, const NsInode *n)
 		       : 0;
 }
 
+/* An import could replace the file that the caller has seen by one that it has not, so only a log that may exist causes one. */
+static bool may_be_in_store(struct volume *v, const NsInode *database, const char *suffix)
+{
+	CLEANUP(free_str) char *path = mem_printf("%s%s", database->object->path, suffix);
+	char key[NS_PATH_MAX + 1];
+	struct source_writer writer;
+	struct source_object found;
+
+	if (!path || store_writer(v, &writer, nullptr) != 0)
+		return true;
+	return store_key_of(path, key, nullptr) == 0 &&
+	       !is_absent(source_head(&writer, key, &found, nullptr));
+}
+
 static int check_log_of(struct volume *v, const NsInode *database, const char *suffix, bool imports)
 {
 	CLEANUP(ns_reply_free) NsReply *log = nullptr;
@@ -154,14 +168,17 @@ static int check_log_of(struct volume *v, const NsInode *database, const char *s
 
 	if ((size_t)snprintf(name, sizeof name, "%s%s", database->name, suffix) >= sizeof name)
 		return 0;
-	int r = imports ? mirror_lookup(v, nullptr, database->parent, name, &log)
-			: volume_send(
-				  v, nullptr,
-				  (NsRequest){NS_REQUEST(LOOKUP), .inode = database->parent, .path = name},
-				  &log);
+	int r = volume_send(v, nullptr,
+			    (NsRequest){NS_REQUEST(LOOKUP), .inode = database->parent, .path = name}, &log);
 
+	if (r == -EAGAIN) {
+		if (!imports || !may_be_in_store(v, database, suffix))
+			return 0;
+		log = ns_reply_free(log);
+		r = mirror_lookup(v, nullptr, database->parent, name, &log);
+	}
 	if (r)
-		return is_absent(r) || (r == -EAGAIN && !imports) ? 0 : r;
+		return is_absent(r) ? 0 : r;
 	return is_stored_data(log->inode) ? compare(v, log->inode, database) : 0;
 }
 
