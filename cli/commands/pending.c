@@ -354,8 +354,9 @@ static int copy_change(struct pending *p, int fd, struct err *err)
 	if (r)
 		return r;
 	if (copy.len)
-		term_line(stderr, "larder: note: saving the %skept copy /%.*s",
-			  copy.is_pending ? "pending file, and not its " : "", (int)copy.len, copy.path);
+		term_line(stderr, "larder: note: saving %s kept copy /%.*s",
+			  copy.is_pending ? "the pending file, and not its" : "the", (int)copy.len,
+			  copy.path);
 	return node_cat(p->node, &p->name,
 			copy.len && !copy.is_pending ? (ProtobufCBinaryData){copy.len, copy.path}
 						     : p->request.path,
