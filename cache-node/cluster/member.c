@@ -424,7 +424,6 @@ int member_authorize(struct member *m, char *dataset, const Larder__V1__AdmitReq
 			       member_trouble(m).text);
 	q.dataset = dataset;
 	q.own_claim = admit->own_claim;
-	q.supports_tags = admit->supports_tags;
 	q.filled_volume = admit->filled_volume;
 	q.token = admit->token;
 	int r = masters_ask(m->masters, "Authorize", &q.base, &larder__v1__authorize_reply__descriptor,

@@ -9,13 +9,12 @@
 #include "cache-node/cache/cache.h"
 #include "common/base/trace_context.h"
 
-#define PEER_VERSION         1u
-#define PEER_HELLO_BYTES     8u /* version and flags */
-#define PEER_HELLO_PLAINTEXT 1u
-#define PEER_HELLO_RDMA      8u /* requests may come as PEER_OFFER, and the link stays encrypted */
-#define PEER_HELLO_REQUIRED \
-	22u /* flags of features that every node has since 0.5.0, which still looks for them */
-#define PEER_CALL_BYTES       8u /* the call number, with which every frame but the greeting starts */
+#define PEER_VERSION          1u
+#define PEER_HELLO_BYTES      8u /* version and flags */
+#define PEER_HELLO_PLAINTEXT  1u
+#define PEER_HELLO_RDMA       8u  /* requests may come as PEER_OFFER, and the link stays encrypted */
+#define PEER_HELLO_REQUIRED   22u /* flags of features that every node has; 0.6.0 looks for them */
+#define PEER_CALL_BYTES       8u  /* the call number, with which every frame but the greeting starts */
 #define PEER_CHUNK_BYTES      (256u << 10) /* the most data in one frame */
 #define PEER_BLOB_PIECE_BYTES (64u << 10)  /* the most data of a blob in one frame */
 #define PEER_BLOB_ID_BYTES    16u          /* at the start of peer_request.file */

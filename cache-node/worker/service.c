@@ -312,7 +312,6 @@ struct session_at {
 	bool writable;
 	const char *target;
 	uint8_t id[MOUNTER_SESSION_BYTES];
-	uint64_t version;
 	bool found, is_slow;
 	char readers[sizeof((struct session_stats){}).readers],
 		writers[sizeof((struct session_stats){}).writers];
@@ -328,7 +327,6 @@ static void look_for_session(void *ctx, const struct session_stats *stats)
 	memcpy(at->readers, stats->readers, sizeof at->readers);
 	memcpy(at->writers, stats->writers, sizeof at->writers);
 	at->found = true;
-	at->version = stats->version;
 	at->writable = stats->writable;
 	at->is_slow = !stats->of_volume && !stats->small_files && !stats->passthrough;
 }
@@ -386,7 +384,6 @@ static void run_publish(struct rpc_task *t)
 	reply.writable = at.writable;
 	reply.readers = at.readers;
 	reply.writers = at.writers;
-	reply.keeps_version = q->version && at.version == q->version;
 	CLEANUP(volume_unref) struct volume *volume = NULL;
 	struct err refusal = {0};
 	if (q->check_store && at.writable &&

@@ -494,9 +494,32 @@ static void close_databases_that_keep_their_logs(void)
 	converge();
 }
 
+/* Another client replaces a file that was looked up by its name alone, and a request of the check for its partner may fail. */
+static void check_a_replaced_file(void)
+{
+	const char *path = below(2) ? DATABASE : DATABASE "-wal";
+	NsInode n;
+
+	world.spec.write.mode = WRITE_BACK;
+	world.store_never_stalls = true;
+	store_set(path, "seen", nullptr, true);
+	if (below(2))
+		store_set(strcmp(path, DATABASE) == 0 ? DATABASE "-wal" : DATABASE, "partner", nullptr, true);
+	require_reads(1, path, "seen");
+	must(find(enter(1), path, &n));
+	store_set(path, "unseen", nullptr, true);
+	world.one_fault_in = below(2) * 3;
+	(void)!mirror_check_pairs_at(enter(1), (struct volume_name){n.id, ""}, false);
+	world.one_fault_in = 0;
+	CLEANUP(ns_reply_free) NsReply *known = ask((NsRequest){NS_REQUEST(LOOKUP), .inode = n.id});
+
+	require(known->inode && known->inode->size == strlen("seen"), "the check has replaced the file");
+}
+
 SCENARIO(a_flush_stores_one_moment, flush_a_busy_database, SCHEDULES / 5)
 SCENARIO(a_later_checkpoint_joins_the_flush, checkpoint_during_a_flush, SCHEDULES / 20)
 SCENARIO(a_refusal_ends_the_flush, flush_while_the_store_refuses, SCHEDULES / 10)
+SCENARIO(a_check_imports_nothing, check_a_replaced_file, SCHEDULES / 10)
 SCENARIO(a_claim_sends_no_later_transaction, begin_a_transaction_after_the_claim, SCHEDULES / 20)
 SCENARIO(a_journal_in_a_delegation_goes_first, log_only_the_journal, SCHEDULES / 10)
 SCENARIO(the_order_forms_no_cycle, close_databases_that_keep_their_logs, SCHEDULES / 5)
@@ -507,6 +530,7 @@ int main(int argc, char **argv)
 		cmocka_unit_test(a_flush_stores_one_moment),
 		cmocka_unit_test(a_later_checkpoint_joins_the_flush),
 		cmocka_unit_test(a_refusal_ends_the_flush),
+		cmocka_unit_test(a_check_imports_nothing),
 		cmocka_unit_test(a_claim_sends_no_later_transaction),
 		cmocka_unit_test(a_journal_in_a_delegation_goes_first),
 		cmocka_unit_test(the_order_forms_no_cycle),

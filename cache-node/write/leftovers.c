@@ -44,18 +44,30 @@ static const char *marked_name(const char *key)
 	return name && *name && strcmp(name, ".") != 0 && strcmp(name, "..") != 0 ? name : NULL;
 }
 
-/* The name of the directory whose previous copy is @key, or NULL. */
-static const char *replaced_name(const char *key)
+/* Whether @key is the previous copy of a directory beside it, or of the one around it. */
+static bool is_previous(const char *key)
 {
 	const char *name = text_after(name_of(key), NS_PREVIOUS_PREFIX);
 
-	return name && *name ? name : NULL;
+	return name && (*name || name_of(key) != key);
+}
+
+static enum previous_place place_of(const char *previous)
+{
+	return strcmp(name_of(previous), NS_PREVIOUS_PREFIX) == 0 ? PREVIOUS_INSIDE : PREVIOUS_BESIDE;
 }
 
 /* The key of that directory's marker, or NULL. */
 static char *marker_of_previous(const char *key)
 {
-	return mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)(name_of(key) - key), key, replaced_name(key));
+	bool is_inside = place_of(key) == PREVIOUS_INSIDE;
+	CLEANUP(free_str)
+	char *beside = mem_strndup(key, is_inside ? (size_t)(name_of(key) - key) - 1 : strlen(key));
+	const char *name = beside ? name_of(beside) : nullptr;
+
+	return name ? mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)(name - beside), beside,
+				 name + (is_inside ? 0 : strlen(NS_PREVIOUS_PREFIX)))
+		    : nullptr;
 }
 
 static bool is_kept(const char *key)
@@ -84,7 +96,7 @@ static bool cut_at_previous(char *key)
 
 	if (end)
 		*end = '\0';
-	return end && replaced_name(key);
+	return end && is_previous(key);
 }
 
 static int add_found(void *search, const struct source_entry *e)
@@ -136,7 +148,7 @@ static int find_all(struct search *s, const char *key, bool only_named)
 	CLEANUP(free_str) char *prefix = mem_printf("%s%s", key, *key ? "/" : "");
 	int r = !prefix ? -ENOMEM : *key ? find_named(s, key) : 0;
 
-	if (!r && (!only_named || replaced_name(key)) && !is_temporary(key))
+	if (!r && (!only_named || is_previous(key)) && !is_temporary(key))
 		r = source_each_entry(&s->writer, prefix, (struct source_visitor){add_found, s}, s->err);
 	if (r == -E2BIG)
 		return err_set(s->err, r, "there are more than %u leftovers; name a directory", FOUND_MAX);
@@ -230,7 +242,7 @@ static int object_is_needed_by(struct volume *v, const char *key)
 {
 	if (marked_name(key))
 		return directory_is_needed(v, key);
-	if (replaced_name(key)) {
+	if (is_previous(key)) {
 		CLEANUP(free_str) char *marker = marker_of_previous(key);
 
 		return marker ? has_changes(v, marker) : -ENOMEM;
@@ -336,7 +348,7 @@ static int previous_is_needed(struct search *s, const char *key)
 	if (r)
 		return r;
 	r = source_head(&s->writer, marker, &found, s->err);
-	return r == -ENOENT ? 0 : r ? r : found.size != 0;
+	return r == -ENOENT ? 0 : r ? r : store_previous_place(&found) == place_of(key);
 }
 
 static int check_still_unneeded(void *removal)
@@ -359,7 +371,7 @@ static int handle_previous(struct search *s, const Larder__V1__LeftoversRequest 
 	int r = prefix ? source_each_entry(&s->writer, prefix, (struct source_visitor){add_to_sum, &l},
 					   s->err)
 		       : -ENOMEM;
-	if (r || (r = previous_is_needed(s, key)) < 0)
+	if (r || !l.objects || (r = previous_is_needed(s, key)) < 0) /* it may have gone with its directory */
 		return r;
 	l.kind = ns_text("previous");
 	l.in_use = r;
@@ -494,8 +506,8 @@ int volume_each_leftover(struct volume *v, const Larder__V1__LeftoversRequest *q
 		char *key = s.found[i].key;
 
 		if (!r && (!i || strcmp(key, s.found[i - 1].key) != 0))
-			r = replaced_name(key) ? handle_previous(&s, q, key, visit, ctx)
-					       : handle(&s, q, &s.found[i], visit, ctx);
+			r = is_previous(key) ? handle_previous(&s, q, key, visit, ctx)
+					     : handle(&s, q, &s.found[i], visit, ctx);
 	}
 	for (size_t i = 0; i < s.count; i++)
 		(void)mem_free(s.found[i].key);

@@ -4,12 +4,14 @@
  */
 #include "cache-node/write/test_faults.h"
 
-#define MARKER   "run/" NS_MARKER_PREFIX "last"
-#define PREVIOUS "run/" NS_PREVIOUS_PREFIX "last"
-#define STEPS    8u
+#define MARKER "run/" NS_MARKER_PREFIX "last"
+#define INSIDE "run/last/" NS_PREVIOUS_PREFIX
+#define BESIDE "run/" NS_PREVIOUS_PREFIX "last" /* where release 0.6.0 has put it */
+#define STEPS  8u
 
 static const char *const files[] = {"config", "model", "ranks/0", "ranks/1"};
 static unsigned newest_shown;
+static const char *their_copy; /* of the other cluster */
 
 static struct text content_of(unsigned step, size_t file)
 {
@@ -35,13 +37,16 @@ static size_t count_below(const char *prefix)
 static unsigned shown_step(void)
 {
 	const struct object *marker = object_at(MARKER);
-	const char *dir = marker ? PREVIOUS : "run/last";
+	const char *dir = !marker ? "run/last" : *marker->text ? BESIDE : INSIDE;
+	bool is_vouched_for = !marker || *marker->text || strstr(marker->tag, "-0-1-");
 	const struct object *first = object_at(text_of("%s/%s", dir, files[0]).s);
-	unsigned step = first && (!marker || *marker->text) ? (unsigned)strtoul(first->text, NULL, 10) : 0;
+	unsigned step = first && is_vouched_for ? (unsigned)strtoul(first->text, NULL, 10) : 0;
 
 	for (size_t i = 0; i < LENGTH(files); i++)
 		step = is_stored(text_of("%s/%s", dir, files[i]).s, content_of(step, i).s) ? step : 0;
-	return count_below(text_of("%s/", dir).s) == LENGTH(files) ? step : 0;
+	size_t count = count_below(text_of("%s/", dir).s) - (marker ? 0 : count_below(INSIDE));
+
+	return count == LENGTH(files) ? step : 0;
 }
 
 static void require_whole_checkpoint(UNUSED const struct object *former)
@@ -49,6 +54,7 @@ static void require_whole_checkpoint(UNUSED const struct object *former)
 	require(shown_step() >= MAX(newest_shown, 1u), "a new cluster would find step %u after step %u",
 		shown_step(), newest_shown);
 	newest_shown = shown_step();
+	require(their_copy || !count_below(BESIDE), "a copy lies outside of its directory");
 }
 
 static struct volume *any_client(void)
@@ -94,7 +100,7 @@ static void save_step(unsigned step, struct volume *(*client)(void))
 static void require_only_step(unsigned step)
 {
 	converge();
-	require(shown_step() == step && !object_at(MARKER) && !count_below(PREVIOUS),
+	require(shown_step() == step && !object_at(MARKER) && !count_below(INSIDE) && !count_below(BESIDE),
 		"step %u is not all that is left", step);
 }
 
@@ -150,7 +156,7 @@ static void replace_once(void)
 static void replace_in_full_store(void)
 {
 	begin_with_stored_step();
-	world.full_prefix = PREVIOUS "/ranks";
+	world.full_prefix = INSIDE "/ranks";
 	save_step(2, any_client);
 	fiber_sleep(100 * NS_PER_S);
 	require(shown_step() == 1 && !object_at(MARKER), "a full store has given up its checkpoint");
@@ -168,7 +174,7 @@ static void replace_without_the_right_to_copy(void)
 {
 	begin_with_stored_step();
 	world.check = NULL;
-	world.refused_prefix = PREVIOUS;
+	world.refused_prefix = INSIDE;
 	save_step(2, any_client);
 	require_only_step(2);
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
@@ -190,6 +196,39 @@ static void replace_while_another_cluster_restores(void)
 	converge();
 	CLEANUP(ns_reply_free) NsReply *poll = ask((NsRequest){NS_REQUEST(POLL)});
 	require(poll->totals->conflicts == 1, "nothing says that the directory is a mixture");
+}
+
+static void require_deleted(void)
+{
+	NsInode n;
+
+	(void)ns_reply_free(ask((NsRequest){NS_REQUEST(EXPIRE)}));
+	int r = find(any_client(), "run/last", &n);
+
+	require(r == -ENOENT || r == -EIO, "a lookup of the deleted directory gives %s", err_text(r));
+}
+
+/* The store lists the directory for as long as it has the copy inside it. */
+static void delete_during_a_round(void)
+{
+	begin_with_stored_step();
+	world.check = NULL;
+	world.refused_prefix = "run/last/ranks/1";
+	save(any_client(), "run/log", "1");
+	save_step(2, any_client);
+	fiber_sleep(100 * NS_PER_S);
+	require(object_at(MARKER) && count_below(INSIDE) == LENGTH(files), "no round has begun");
+	remove_step("run/last", any_client);
+	world.refused_prefix = NULL;
+	world.one_fault_in = below(2) * 12;
+	for (unsigned i = 0; i < 3000 && count_below("run/last/"); i++) {
+		require_deleted();
+		fiber_sleep((int64_t)below(100 * NS_PER_MS));
+	}
+	converge();
+	require_deleted();
+	require(!count_below("run/last/") && !object_at("run/last/") && !object_at(MARKER),
+		"the store has keys of the deleted directory");
 }
 
 static bool has_stored_mode;
@@ -244,11 +283,15 @@ static void begin_after_half_an_upload(void)
 	world.store_never_stalls = true;
 	world_store_metadata();
 	world.policy.settle_ns = 5 * NS_PER_S;
-	store_step(PREVIOUS, 1, LENGTH(files));
+	bool is_inside = below(2);
+
+	their_copy = is_inside ? INSIDE : BESIDE;
+	store_step(their_copy, 1, LENGTH(files));
 	store_step("run/last", 1, LENGTH(files));
 	store_step("run/last", 2, 3);
 	store_set("run/last/extra", "2 extra", NULL, true);
-	store_set(MARKER, NS_PREVIOUS_PREFIX "last", "abcdef0100000000-0-0-0", true);
+	store_set(MARKER, is_inside ? "" : NS_PREVIOUS_PREFIX "last",
+		  is_inside ? "abcdef0100000000-0-1-0" : "abcdef0100000000-0-0-0", true);
 	world.check = require_whole_checkpoint;
 }
 
@@ -260,7 +303,7 @@ static void require_mount_shows(unsigned step)
 		require_reads((unsigned)below(NODES), text_of("run/last/%s", files[i]).s,
 			      content_of(step, i).s);
 	require(find(any_client(), "run/last/extra", &n) == -ENOENT &&
-			find(any_client(), PREVIOUS, &n) == -ENOENT,
+			find(any_client(), their_copy, &n) == -ENOENT,
 		"the mount shows more than one checkpoint");
 }
 
@@ -315,7 +358,8 @@ static void modify_what_stands_in(void)
 	world.one_fault_in = below(2) * 30;
 	modify_until_done(kind);
 	converge();
-	require(is_stored(keys[kind], texts[kind]) && !object_at("run/last/extra") && !count_below(PREVIOUS),
+	require(is_stored(keys[kind], texts[kind]) && !object_at("run/last/extra") &&
+			!count_below(their_copy),
 		"the change has not met the previous checkpoint");
 }
 
@@ -328,7 +372,7 @@ static void restore_elsewhere_once_set_aside(UNUSED const struct object *former)
 	store_set("run/last/extra", NULL, NULL, true);
 	store_set(MARKER, NULL, NULL, true);
 	for (size_t i = 0; i < LENGTH(files); i++)
-		store_set(text_of(PREVIOUS "/%s", files[i]).s, NULL, NULL, true);
+		store_set(text_of("%s/%s", their_copy, files[i]).s, NULL, NULL, true);
 }
 
 static void restore_while_a_third_cluster_does(void)
@@ -351,7 +395,7 @@ static void watch_the_other_cluster_finish(void)
 	store_step("run/last", 2, LENGTH(files));
 	store_set("run/last/extra", NULL, NULL, true);
 	store_set(MARKER, NULL, NULL, true);
-	store_set(PREVIOUS "/ranks/0", NULL, NULL, true);
+	store_set(text_of("%s/ranks/0", their_copy).s, NULL, NULL, true);
 	if (below(2))
 		fiber_sleep(60 * NS_PER_S);
 	must(find(any_client(), "run/last/ranks/0", &n));
@@ -363,6 +407,11 @@ static void watch_the_other_cluster_finish(void)
 static void a_new_cluster_always_finds_a_whole_checkpoint(void **state)
 {
 	run_some_schedules(replace_again_and_again, SCHEDULES / 5);
+}
+
+static void the_copy_brings_no_deleted_directory_back(void **state)
+{
+	run_some_schedules(delete_during_a_round, SCHEDULES / 10);
 }
 
 static void a_new_mode_waits_for_the_previous_copy(void **state)
@@ -406,6 +455,7 @@ int main(int argc, char **argv)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(a_new_cluster_always_finds_a_whole_checkpoint),
+		cmocka_unit_test(the_copy_brings_no_deleted_directory_back),
 		cmocka_unit_test(a_new_mode_waits_for_the_previous_copy),
 		cmocka_unit_test(a_mode_does_not_wait_for_a_backlog_of_new_files),
 		cmocka_unit_test(a_full_store_keeps_its_checkpoint),

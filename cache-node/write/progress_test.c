@@ -163,7 +163,8 @@ static unsigned shown_step(unsigned slot)
 	if (object_at(text_of(NS_MARKER_PREFIX "slot%u", slot).s))
 		return 0;
 	for (const struct object *o = world.objects; o < world.objects + OBJECTS_MAX; o++) {
-		if (!text_after(o->key, text_of("slot%u/", slot).s) || !*o->text)
+		if (!text_after(o->key, text_of("slot%u/", slot).s) || !*o->text ||
+		    ns_is_in_previous_copy(o->key))
 			continue;
 		unsigned found = (unsigned)strtoul(o->text, NULL, 10);
 		require(!count++ || found == step, "slot%u shows a mixture of two steps", slot);

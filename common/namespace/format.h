@@ -131,6 +131,7 @@ enum ns_behavior {
 	NS_IDLE_DIRECTORIES, /* A Cache volume keeps its empty directories until metadata is short */
 	NS_EMPTY_SEALS,      /* A namespace that has become empty can be sealed as an unused one is */
 	NS_JOINT_CLAIMS,     /* A database and its logs are uploaded as of one moment */
+	NS_INNER_COPIES,     /* In an object store, the previous copy of a directory lies inside it */
 };
 
 /* The first format that has @behavior. */

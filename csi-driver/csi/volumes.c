@@ -648,7 +648,6 @@ static Larder__V1__AdmitRequest admit_request(struct record *p, const struct vol
 	q.dataset = name;
 	q.token = w->token;
 	q.own_claim = w->terms->is_own_claim;
-	q.supports_tags = true;
 	q.tag = p->tag;
 	q.tagged_version = p->version;
 	return q;

@@ -170,7 +170,7 @@ def test_a_mismatched_pair_stays_refused_until_it_is_replaced(instance, origin):
     for name in "db-wal", "db":
         (app / name).write_bytes(b"next")
     instance.cli("flush", "data", check=1)
-    assert (origin.root / "bucket/.larder-previous-app/db-wal").read_bytes() == b"new"
+    assert (origin.root / "bucket/app/.larder-previous-/db-wal").read_bytes() == b"new"
     refuse_log_in_new_cluster()
     for name in "db-wal", "db":
         (app / name).write_bytes(b"restored")

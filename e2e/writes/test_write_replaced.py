@@ -41,7 +41,7 @@ def test_another_cluster_shows_the_old_checkpoint_until_the_new_one_is_whole(hal
     root = other.start(writable(origin)).mount
     assert os.listdir(root) == ["last"] and files_of(root / "last") == OLD
     other.cli("leftovers", "data", "--remove")
-    assert files_of(half_replaced / ".larder-previous-last") == OLD
+    assert files_of(half_replaced / "last/.larder-previous-") == OLD
     origin.heal()
     flush(instance)
     assert files_of(half_replaced) == {f"last/{name}": data for name, data in NEW.items()}
@@ -57,7 +57,7 @@ def test_a_job_that_resumes_in_another_cluster_saves_again(half_replaced, instan
     replace(root, third)
     flush(other)
     assert files_of(root / "last") == files_of(half_replaced / "last") == third
-    assert not [name for name in files_of(half_replaced) if name.startswith(".larder-")] and not leftovers(other, "data")
+    assert not [name for name in files_of(half_replaced) if ".larder-" in name] and not leftovers(other, "data")
 
 
 def rights_of(root):
@@ -156,7 +156,7 @@ def test_a_flush_fails_if_another_cluster_has_put_the_old_checkpoint_back(instan
 @pytest.mark.parametrize("mode", ["Snapshot", "Lookup", "OnDemand"])
 def test_a_read_only_dataset_does_not_show_the_copy(mode, instance, origin):
     """Its filters would not cover that name, and a walk would find each file twice."""
-    for key in "last/model", ".larder-previous-last/model", "run/log", "run/.larder-previous-last/model":
+    for key in "last/model", ".larder-previous-last/model", "run/log", "run/.larder-previous-last/model", "last/.larder-previous-/model":
         origin.put(key, b"old")
     root = instance.start(s3_dataset(origin.endpoint) + f"  sync: {{mode: {mode}}}\n").mount
     assert not (root / ".larder-previous-last/model").exists()

@@ -50,7 +50,7 @@ def test_status_warns_of_a_directory_that_is_replaced_without_a_copy(instance, o
     for is_refused in False, False, True:
         assert "previous copy" not in instance.cli("status").stdout
         if is_refused:
-            origin.fault(match="PUT bucket/.larder-previous-", **DENIED)
+            origin.fault(match="PUT bucket/last/.larder-previous-", **DENIED)
         save(root / "last.tmp", "model", "optimizer")
         shutil.rmtree(root / "last", ignore_errors=True)
         (root / "last.tmp").rename(root / "last")

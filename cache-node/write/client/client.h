@@ -30,7 +30,7 @@ MUST_CHECK int volume_send_lazily(struct volume *v, NsRequest q, NsReply **ret);
 /* Sends encoded mutations once. @visit gets their replies in order, until it fails. */
 MUST_CHECK int volume_send_batch(struct volume *v, struct slice batch,
 				 int (*visit)(void *ctx, const NsReply *reply), void *ctx);
-/* Ends the synchronous delegation @id, which a worker of release 0.5 has not returned in time. */
+/* Ends the synchronous delegation @id. No node asks for one, but a log or backup of 0.5.0 can have it. */
 MUST_CHECK int volume_end_synchronous(struct volume *v, uint64_t id);
 struct volume_totals volume_totals(const struct volume *v);
 /* The namespace's time as of which a survey that has named this node wants its report; 0: none does. */

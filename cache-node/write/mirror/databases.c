@@ -14,21 +14,28 @@
 
 /* The database or the log, and what the store has at its key now. */
 struct member {
-	const NsInode *file;
+	const char *path;
+	const NsInode *file; /* NULL if the namespace has not asked the store for that name */
 	struct source_object found;
 	struct tag_fields tag;
 	bool is_current; /* that is the object of the file */
 };
 
+static bool is_absent(int looked_up)
+{
+	return looked_up == -ENOENT || looked_up == -ENOTDIR || looked_up == -EISDIR ||
+	       looked_up == -EINVAL || looked_up == -ENAMETOOLONG || looked_up == -ESTALE;
+}
+
 static int look_at(struct volume *v, struct member *m)
 {
-	const struct validator known = ns_validator(m->file->object);
+	const struct validator known = m->file ? ns_validator(m->file->object) : (struct validator){};
 	char key[NS_PATH_MAX + 1];
 	struct source_writer writer;
 	struct outage outage;
 	struct err err = {};
 
-	int r = store_key_of(m->file->object->path, key, &err);
+	int r = store_key_of(m->path, key, &err);
 
 	if (!r && (r = store_writer(v, &writer, &err)) == 0) {
 		outage_begin(&outage, v);
@@ -37,10 +44,11 @@ static int look_at(struct volume *v, struct member *m)
 			r = source_head(&writer, key, &m->found, &err);
 		while (outage_retries(&outage, &r));
 	}
-	m->is_current = !r && validator_equal(&m->found.validator, &known);
+	m->is_current = !r && (!m->file || validator_equal(&m->found.validator, &known));
 	if (m->is_current)
 		(void)tag_parse(m->found.tag, &m->tag);
-	if (!r || r == -ENOENT || r == -EINTR)
+	/* S3 refuses to say that a key is missing unless the credentials may list the whole bucket. */
+	if (!r || is_absent(r) || (!m->file && source_is_refusal(r)) || r == -EINTR)
 		return r == -EINTR ? r : 0;
 	return volume_fail(v, "cannot check whether a log matches its database", err_words(&err, r));
 }
@@ -79,24 +87,24 @@ static int refuse(struct volume *v, const struct member *log, const struct membe
 	struct err why = {};
 
 	if (!log->is_current || !database->is_current) {
-		int r = mirror_import_path(v, (log->is_current ? database : log)->file->object->path);
+		int r = mirror_import_path(v, (log->is_current ? database : log)->path);
 
 		if (r || !log->is_current)
 			return r ? r : -ESTALE;
-		(void)err_set(&why, -EIO, "%s has changed in the store; open it again",
-			      database->file->object->path);
+		(void)err_set(&why, -EIO, "%s has changed in the store; open it again", database->path);
 	} else {
 		(void)err_set(&why, -EIO,
 			      "only one of %s and its database has been uploaded; let their writer finish, "
 			      "or restore both",
-			      log->file->object->path);
+			      log->path);
 	}
 	return volume_fail(v, "a log does not match its database", why.text);
 }
 
 static int compare(struct volume *v, const NsInode *log_file, const NsInode *database_file)
 {
-	struct member log = {.file = log_file}, database = {.file = database_file};
+	struct member log = {.path = log_file->object->path, .file = log_file};
+	struct member database = {.path = database_file->object->path, .file = database_file};
 	const uint64_t pair[] = {log_file->id, (uint64_t)log_file->object->seen_ns, database_file->id,
 				 (uint64_t)database_file->object->seen_ns};
 	const struct hash256 hash = hash256_of(pair, sizeof pair);
@@ -117,88 +125,98 @@ static int compare(struct volume *v, const NsInode *log_file, const NsInode *dat
 	return 0;
 }
 
-static bool is_absent(int looked_up)
-{
-	return looked_up == -ENOENT || looked_up == -ENOTDIR || looked_up == -EISDIR ||
-	       looked_up == -EINVAL || looked_up == -ENAMETOOLONG || looked_up == -ESTALE;
-}
-
 static bool is_stored_data(const NsInode *n)
 {
 	return S_ISREG(n->mode) && n->whole && n->object && n->size;
 }
 
-int mirror_check_log(struct volume *v, const NsInode *n)
+/* The suffix that makes @n the log of a database, if it has stored data; else NULL. */
+static const char *log_suffix_of(const NsInode *n)
 {
 	const char *suffix = n->parent && is_stored_data(n) ? path_database_log_suffix(n->name) : nullptr;
-	CLEANUP(ns_reply_free) NsReply *found = nullptr;
-	char name[NS_NAME_MAX + 1];
 
-	if (!suffix || strcmp(suffix, n->name) == 0)
-		return 0;
-	(void)snprintf(name, sizeof name, "%.*s", (int)(strlen(n->name) - strlen(suffix)), n->name);
-	int r = mirror_lookup(v, nullptr, n->parent, name, &found);
+	return suffix && strcmp(suffix, n->name) != 0 ? suffix : nullptr;
+}
 
-	if (r)
-		return is_absent(r) ? 0 : r;
-	/* What this cluster has uploaded itself is what its files had. */
-	return is_stored_data(found->inode) && (n->imported_bytes || found->inode->imported_bytes)
-		       ? compare(v, n, found->inode)
+/* What this cluster has uploaded itself is what its files had. */
+static int check_files(struct volume *v, const NsInode *log, const NsInode *database)
+{
+	return is_stored_data(log) && is_stored_data(database) &&
+			       (log->imported_bytes || database->imported_bytes)
+		       ? compare(v, log, database)
 		       : 0;
 }
 
-/* An import could replace the file that the caller has seen by one that it has not, so only a log that may exist causes one. */
-static bool may_be_in_store(struct volume *v, const NsInode *database, const char *suffix)
+/* The name or path of the other member of the pair, from @own, which ends with @suffix if @is_log. NULL without memory. */
+static char *partner_of(const char *own, const char *suffix, bool is_log)
 {
-	CLEANUP(free_str) char *path = mem_printf("%s%s", database->object->path, suffix);
-	char key[NS_PATH_MAX + 1];
-	struct source_writer writer;
-	struct source_object found;
-
-	if (!path || store_writer(v, &writer, nullptr) != 0)
-		return true;
-	return store_key_of(path, key, nullptr) == 0 &&
-	       !is_absent(source_head(&writer, key, &found, nullptr));
+	return is_log ? mem_strndup(own, strlen(own) - strlen(suffix)) : mem_printf("%s%s", own, suffix);
 }
 
-static int check_log_of(struct volume *v, const NsInode *database, const char *suffix, bool imports)
+int mirror_check_log(struct volume *v, const NsInode *n)
 {
-	CLEANUP(ns_reply_free) NsReply *log = nullptr;
-	char name[NS_NAME_MAX + 1];
+	const char *suffix = log_suffix_of(n);
+	CLEANUP(ns_reply_free) NsReply *found = nullptr;
 
-	if ((size_t)snprintf(name, sizeof name, "%s%s", database->name, suffix) >= sizeof name)
+	if (!suffix)
 		return 0;
-	int r = volume_send(v, nullptr,
-			    (NsRequest){NS_REQUEST(LOOKUP), .inode = database->parent, .path = name}, &log);
+	CLEANUP(free_str) char *name = partner_of(n->name, suffix, true);
+	int r = name ? mirror_lookup(v, nullptr, n->parent, name, &found) : -ENOMEM;
 
-	if (r == -EAGAIN) {
-		if (!imports || !may_be_in_store(v, database, suffix))
-			return 0;
-		log = ns_reply_free(log);
-		r = mirror_lookup(v, nullptr, database->parent, name, &log);
-	}
 	if (r)
 		return is_absent(r) ? 0 : r;
-	return is_stored_data(log->inode) ? compare(v, log->inode, database) : 0;
+	return check_files(v, n, found->inode);
 }
 
-static int check_pair(struct volume *v, const NsInode *n, bool imports)
+/* It imports nothing, since that could replace the file that the caller has seen, and is about to change, by one that it has not. */
+static int check_unknown_partner(struct volume *v, const NsInode *n, const char *suffix, bool is_log)
+{
+	if (is_log && !path_ends_with(n->object->path, suffix))
+		return 0;
+	CLEANUP(free_str) char *path = partner_of(n->object->path, suffix, is_log);
+	struct member own = {.path = n->object->path, .file = n}, partner = {.path = path};
+	int r = path ? look_at(v, &partner) : -ENOMEM;
+
+	if (r || !partner.is_current || !partner.found.size || (r = look_at(v, &own)) != 0)
+		return r;
+	if (!outdates(&own, &partner) && !outdates(&partner, &own))
+		return 0;
+	return is_log ? refuse(v, &own, &partner) : refuse(v, &partner, &own);
+}
+
+static int check_partner(struct volume *v, const NsInode *n, const char *suffix, bool is_log, bool asks_store)
+{
+	CLEANUP(free_str) char *name = partner_of(n->name, suffix, is_log);
+	CLEANUP(ns_reply_free) NsReply *found = nullptr;
+
+	if (!name || strlen(name) > NS_NAME_MAX)
+		return name ? 0 : -ENOMEM;
+	int r = volume_send(v, nullptr, (NsRequest){NS_REQUEST(LOOKUP), .inode = n->parent, .path = name},
+			    &found);
+
+	if (r == -EAGAIN)
+		return asks_store ? check_unknown_partner(v, n, suffix, is_log) : 0;
+	if (r)
+		return is_absent(r) ? 0 : r;
+	return is_log ? check_files(v, n, found->inode) : check_files(v, found->inode, n);
+}
+
+static int check_pair(struct volume *v, const NsInode *n, bool asks_for_logs)
 {
 	int r = 0;
 
 	if (path_database_log_suffix(n->name))
-		return mirror_check_log(v, n);
+		return log_suffix_of(n) ? check_partner(v, n, log_suffix_of(n), true, true) : 0;
 	if (!n->imported_bytes || !is_stored_data(n))
 		return 0;
 	for (const char *const *suffix = database_log_suffixes; !r && *suffix; suffix++)
-		r = check_log_of(v, n, *suffix, imports);
+		r = check_partner(v, n, *suffix, false, asks_for_logs);
 	return r;
 }
 
-/* Hardly any file is a database, so an outage of the store holds up only those with a log that is known. */
 int mirror_check_pair(struct volume *v, const NsInode *n)
 {
-	return check_pair(v, n, !store_is_failing(v));
+	return check_pair(v, n, true);
 }
 
 int mirror_check_known_pair(struct volume *v, const NsInode *n)

@@ -109,7 +109,7 @@ static uint32_t type_bits(enum vfs_type type)
 	return type == VFS_DIR ? S_IFDIR : type == VFS_FILE ? S_IFREG : S_IFLNK;
 }
 
-enum marking { UNMARKED, MARKED, MARKED_WITH_PREVIOUS };
+enum marking { UNMARKED, MARKED, MARKED_WITH_PREVIOUS, MARKED_WITH_PREVIOUS_INSIDE };
 
 /* One of those, or -errno. */
 static int ask_for_marker(struct volume *v, const char *key)
@@ -121,9 +121,13 @@ static int ask_for_marker(struct volume *v, const char *key)
 	int r = store_writer(v, &writer, &err);
 	if (!r && ((r = source_head(&writer, key, &found, &err)) == -ENOENT || source_is_refusal(r)))
 		return UNMARKED;
-	return r            ? volume_fail(v, "cannot look for the marker of a directory", err_words(&err, r))
-	       : found.size ? MARKED_WITH_PREVIOUS
-			    : MARKED;
+	if (r)
+		return volume_fail(v, "cannot look for the marker of a directory", err_words(&err, r));
+	enum previous_place place = store_previous_place(&found);
+
+	if (place == PREVIOUS_INSIDE && ns_format_has(v->format, NS_INNER_COPIES))
+		return MARKED_WITH_PREVIOUS_INSIDE;
+	return place == PREVIOUS_BESIDE ? MARKED_WITH_PREVIOUS : MARKED;
 }
 
 /* The same for the directory @name. */
@@ -140,7 +144,12 @@ static int marking_of(struct import *m, const char *name)
 	if (!m->one_name) {
 		const struct vfs_record *marker = directory_find(&m->listed, path, strlen(path));
 
-		return !marker ? UNMARKED : vfs_record_attr(marker).size ? MARKED_WITH_PREVIOUS : MARKED;
+		if (!marker || vfs_record_attr(marker).size)
+			return marker ? MARKED_WITH_PREVIOUS : UNMARKED;
+		/* Only its tag tells of a copy inside. The listing has shown it, so it counts even if it is gone now. */
+		int asked = ns_format_has(m->volume->format, NS_INNER_COPIES) ? ask_for_marker(m->volume, key)
+									      : MARKED;
+		return asked == UNMARKED ? MARKED : asked;
 	}
 	/* That shows the keys as the store has them, at one request for each page. */
 	return flat_listing_merges(m->q.flat) ? UNMARKED : ask_for_marker(m->volume, key);
@@ -156,6 +165,12 @@ static int check_previous_copy(struct import *m)
 	if (!name)
 		return 0;
 	const char *rest = name + strlen(NS_PREVIOUS_PREFIX);
+
+	if (*rest == '/' && name != m->path) { /* the directory around it is the marked one */
+		for (name--; name != m->path && name[-1] != '/';)
+			name--;
+		rest = name;
+	}
 	CLEANUP(free_str)
 	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)(name - m->path), m->path,
 				(int)strcspn(rest, "/"), rest);
@@ -210,7 +225,8 @@ static int add_to_batch(struct import *m, const char *name, size_t len, const st
 	if (marked < 0)
 		return marked;
 	e->inode = (NsInode){NS_INIT(inode), .name = e->name, .hidden = marked != UNMARKED,
-			     .stands_in = marked == MARKED_WITH_PREVIOUS &&
+			     .previous_is_inside = marked == MARKED_WITH_PREVIOUS_INSIDE,
+			     .stands_in = marked >= MARKED_WITH_PREVIOUS &&
 					  ns_format_has(m->volume->format, NS_PREVIOUS_COPIES)};
 	if (listed) {
 		e->object = (NsObject){NS_INIT(object), .size = listed->size,

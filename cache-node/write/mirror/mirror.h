@@ -32,6 +32,11 @@
 [[nodiscard]] int store_log_is_mismatched(const struct source_writer *writer, const char *key,
 					  struct err *err);
 
+/* Where the marker of a directory says that a whole copy of its previous version is. */
+enum previous_place : uint8_t { PREVIOUS_NOWHERE, PREVIOUS_BESIDE, PREVIOUS_INSIDE };
+
+#define MARKER_TAG_INSIDE 1u /* as the version in the tag of an empty marker */
+
 /* ---- late_uploads.c ---- */
 
 /* The scope of the tags at @path, after the restore of @restored_ns. */
@@ -47,6 +52,9 @@ MUST_CHECK int mirror_open(struct volume *v);
 void mirror_close(struct volume *v);
 
 /* ---- store.c ---- */
+
+/* From the size and the tag of that marker. */
+enum previous_place store_previous_place(const struct source_object *marker);
 
 /* An object as the store and the cache name it. Do not copy it. */
 struct store_file {

@@ -5,6 +5,7 @@
  */
 #include <string.h>
 
+#include "cache-node/sync/incomplete.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/write/mirror/private.h"
 #include "common/base/mem.h"
@@ -70,7 +71,8 @@ static int has_other_keys(struct volume *v, const struct discovery *how, char *p
 		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
 	for (size_t i = 0; i < c.stored.count; i++) {
 		const struct vfs_attr e = vfs_record_attr(c.stored.items[i].record);
-		if (!directory_find(&c.pending, e.path, e.path_len))
+		if (!directory_find(&c.pending, e.path, e.path_len) &&
+		    !incomplete_is_in_copy(e.path, e.path_len, true))
 			return 1;
 	}
 	return 0;

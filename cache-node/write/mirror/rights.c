@@ -264,11 +264,12 @@ static int ask_store(struct question *q, struct source_description *d)
 {
 	struct volume *v = q->batch->volume;
 	const NsInode *n = q->entry;
-	char path[NS_PATH_MAX + sizeof NS_PREVIOUS_PREFIX + NS_NAME_MAX + 1], key[NS_PATH_MAX + 1];
+	char path[NS_PATH_MAX + sizeof NS_PREVIOUS_PREFIX + NS_NAME_MAX + 2], key[NS_PATH_MAX + 1];
 	struct source_writer writer;
 
-	(void)snprintf(path, sizeof path, "%s%s%s", q->batch->dir_path,
-		       n->stands_in ? NS_PREVIOUS_PREFIX : "", n->name);
+	(void)snprintf(path, sizeof path, "%s%s%s%s", q->batch->dir_path,
+		       n->stands_in && !n->previous_is_inside ? NS_PREVIOUS_PREFIX : "", n->name,
+		       n->previous_is_inside ? "/" NS_PREVIOUS_PREFIX : "");
 	if (store_key_of(n->object ? n->object->path : path, key, NULL) != 0) /* a piece of a long name */
 		return 0;
 	int r = store_writer(v, &writer, &q->err);

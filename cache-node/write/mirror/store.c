@@ -175,3 +175,14 @@ bool store_probe_empty_prefixes(struct volume *v)
 	source_probe_prefixes(&writer);
 	return source_capabilities(writer.source) & SOURCE_LISTS_EMPTY_PREFIXES;
 }
+
+enum previous_place store_previous_place(const struct source_object *marker)
+{
+	struct tag_fields tag;
+
+	if (marker->size)
+		return PREVIOUS_BESIDE;
+	return tag_parse(marker->tag, &tag) && !tag.inode && tag.version == MARKER_TAG_INSIDE
+		       ? PREVIOUS_INSIDE
+		       : PREVIOUS_NOWHERE;
+}

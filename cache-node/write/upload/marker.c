@@ -1,7 +1,7 @@
 /*
  * The objects that mark a directory as incomplete, or have the rights of the root (common/namespace/changes/markers.c).
  *
- * A marker is empty, or has the name of a previous copy of its directory. That is made before the marker and deleted after it.
+ * A marker can vouch for a previous copy of its directory, which is made before the marker and deleted after it.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,7 +19,7 @@ struct marking {
 	const NsChange *change;
 	const struct source_writer *writer;
 	const char *key;
-	char *directory, *previous; /* paths without a final slash; borrowed */
+	char *directory, *previous[PREVIOUS_INSIDE + 1]; /* paths without a final slash; borrowed */
 	struct err *err;
 };
 
@@ -52,34 +52,50 @@ static char *name_in(char *path)
 }
 
 /* Its tag tells larder leftovers whose marker it is. */
-static int put_marker(const struct marking *m, bool names_previous, struct source_condition condition)
+static int put_marker(const struct marking *m, enum previous_place place, struct source_condition condition)
 {
 	NsTotals totals = {NS_INIT(totals), .restored_ns = volume_totals(m->volume).restored_ns};
 	NsInode no_inode = {NS_INIT(inode)};
 	const NsReply tagged = {NS_INIT(reply), .path = m->change->path, .inode = &no_inode,
 				.totals = &totals};
-	char tag[SOURCE_TAG_MAX + 1], *text = name_in(m->previous);
+	char tag[SOURCE_TAG_MAX + 1], *text = name_in(m->previous[PREVIOUS_BESIDE]);
 	struct source_object stored;
 
-	upload_tag(m->volume, &tagged, 0, tag);
-	return source_put(
-		m->writer, m->key, &(struct source_body){names_previous ? strlen(text) : 0, read_text, text},
-		&condition, &(struct source_attributes){.tag = tag, .is_new = true}, &stored, m->err);
+	upload_tag(m->volume, &tagged, place == PREVIOUS_INSIDE ? MARKER_TAG_INSIDE : 0, tag);
+	return source_put(m->writer, m->key,
+			  &(struct source_body){place == PREVIOUS_BESIDE ? strlen(text) : 0, read_text, text},
+			  &condition, &(struct source_attributes){.tag = tag, .is_new = true}, &stored,
+			  m->err);
 }
 
 static int copy_tree(const struct marking *m, const char *from, const char *to, bool only_adds)
 {
-	const char *marker = from == m->previous ? m->key : NULL;
+	const char *marker = to == m->directory ? m->key : NULL;
 
 	return tree_copy(&(struct tree_copy){m->claim, m->writer, from, to, only_adds, marker}, m->err);
 }
 
-/* The store may have a part of a copy even if it has no marker. One that cannot be deleted is left to larder leftovers. */
+/* Inside, the rules of a bucket for the directory's keys cover the copy too. A real directory passes its mode on to its copy, and
+ * could not be removed with that in it. */
+static enum previous_place place_for_copy(const struct marking *m)
+{
+	return ns_format_has(m->volume->format, NS_INNER_COPIES) &&
+			       !(source_capabilities(m->writer->source) & SOURCE_HAS_DIRECTORIES)
+		       ? PREVIOUS_INSIDE
+		       : PREVIOUS_BESIDE;
+}
+
+/* The store may have a part of a copy even if it has no marker, also from a round of format 6. One that cannot be deleted is left
+ * to larder leftovers. */
 static int delete_previous(const struct marking *m)
 {
-	int r = m->change->previous ? copy_tree(m, NULL, m->previous, false) : 0;
+	for (unsigned place = place_for_copy(m); m->change->previous && place != PREVIOUS_NOWHERE; place--) {
+		int r = copy_tree(m, NULL, m->previous[place], false);
 
-	return source_is_refusal(r) ? 0 : r;
+		if (r && !source_is_refusal(r))
+			return r;
+	}
+	return 0;
 }
 
 /* ---- putting it ---- */
@@ -95,7 +111,8 @@ static int give_up_previous(struct marking m, int result)
 /* If the store cannot make the copy at all, the directory is replaced without one. If it only lacks the room, that waits. */
 static int mark_with_previous(const struct marking *m, NsRequest *finish)
 {
-	int r = copy_tree(m, m->directory, m->previous, false);
+	enum previous_place place = place_for_copy(m);
+	int r = copy_tree(m, m->directory, m->previous[place], false);
 
 	if (r == -ENOSPC || r == -EDQUOT)
 		return give_up_previous(
@@ -116,7 +133,8 @@ static int mark_with_previous(const struct marking *m, NsRequest *finish)
 		if ((r = delete_previous(m)) != 0)
 			return r;
 	}
-	r = put_marker(m, !finish->lacks_previous, (struct source_condition){.kind = SOURCE_IF_ANY});
+	r = put_marker(m, finish->lacks_previous ? PREVIOUS_NOWHERE : place,
+		       (struct source_condition){.kind = SOURCE_IF_ANY});
 	/* An earlier request of that call may have put it. */
 	bool is_absent = source_is_refusal(r) && !finish->lacks_previous &&
 			 source_head(m->writer, m->key, &(struct source_object){0}, NULL) == -ENOENT;
@@ -138,7 +156,8 @@ static int mark(const struct marking *m, NsRequest *finish)
 	if (r == -ENOENT && c->previous == NS_PREVIOUS(MAKE))
 		return mark_with_previous(m, finish);
 	finish->lacks_previous = r && c->previous == NS_PREVIOUS(MAKE);
-	return put_marker(m, !r && found.size, (struct source_condition){.kind = SOURCE_IF_ANY});
+	return put_marker(m, r ? PREVIOUS_NOWHERE : store_previous_place(&found),
+			  (struct source_condition){.kind = SOURCE_IF_ANY});
 }
 
 /* The root as it is to be stored. It points into itself, and into this cluster's root. */
@@ -289,13 +308,15 @@ static int restore_previous(const struct marking *m)
 
 	if (r == -ENOENT) /* its writer has finished, or an earlier attempt */
 		return m->change->uncertain || m->change->failures ? delete_previous(m) : 0;
-	if (r || !found.size)
+	enum previous_place place = r ? PREVIOUS_NOWHERE : store_previous_place(&found);
+
+	if (place == PREVIOUS_NOWHERE)
 		return r ? r : err_set(m->err, -EINVAL, "another cluster is replacing %.300s", m->directory);
-	r = put_marker(m, true, (struct source_condition){SOURCE_IF_MATCH, found.validator});
+	r = put_marker(m, place, (struct source_condition){SOURCE_IF_MATCH, found.validator});
 	if (!r)
 		r = copy_tree(m, m->directory, aside, true);
 	if (!r)
-		r = copy_tree(m, m->previous, m->directory, false);
+		r = copy_tree(m, m->previous[place], m->directory, false);
 	return r ? MIN(r, 0) : delete_marker(m); /* 1: another cluster has finished first */
 }
 
@@ -306,12 +327,20 @@ int marker_store(struct claim *claim, const struct source_writer *w, const char 
 	CLEANUP(free_str) char *directory = mem_strndup(c->marks, strlen(c->marks) - 1);
 	const char *name = directory ? name_in(directory) : NULL;
 	CLEANUP(free_str)
-	char *previous =
+	char *beside =
 		name ? mem_printf("%.*s" NS_PREVIOUS_PREFIX "%s", (int)(name - directory), directory, name)
 		     : NULL;
-	const struct marking m = {claim, claim->volume, c, w, key, directory, previous, err};
+	CLEANUP(free_str) char *inside = name ? mem_printf("%s/" NS_PREVIOUS_PREFIX, directory) : nullptr;
+	const struct marking m = {claim,
+				  claim->volume,
+				  c,
+				  w,
+				  key,
+				  directory,
+				  {[PREVIOUS_BESIDE] = beside, [PREVIOUS_INSIDE] = inside},
+				  err};
 
-	if (!previous)
+	if (!beside || !inside)
 		return -ENOMEM;
 	if (c->previous == NS_PREVIOUS(RESTORE))
 		return restore_previous(&m);

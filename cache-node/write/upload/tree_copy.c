@@ -333,7 +333,7 @@ static int check_marker(struct copying *c)
 
 	if (r && r != -ENOENT)
 		return err_set(c->err, r, "cannot look for the marker: %s", err_text(r));
-	return r || !found.size;
+	return r || store_previous_place(&found) == PREVIOUS_NOWHERE;
 }
 
 static int compare_level(struct copying *c, struct level *l, bool *ret_again)

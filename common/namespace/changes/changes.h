@@ -298,6 +298,9 @@ bool cut_has_versions_in(struct txn *t, const char *path);
 /* The nearest marker of a directory above @path, or NULL. */
 NsMarker *marker_above(struct txn *t, const char *path);
 
+/* Whether the tree has lost @directory, but the store may still list it for the previous copy inside it. */
+bool marker_is_deleting_copy(struct txn *t, const char *directory);
+
 /* Whether @directory or one below it has a marker. */
 bool marker_exists_within(struct txn *t, const char *directory);
 

@@ -574,6 +574,8 @@ void marker_finish(struct txn *t, NsChange *c)
 			change_drop(t, c->path);
 		return;
 	}
+	if (is_done && !puts && marker_is_deleting_copy(t, m->directory))
+		change_note_removal(t, m->directory);
 	m->stored = is_done && puts;
 	if (is_done && txn_has(t, NS_MARKER_CHECKS))
 		m->is_tagged = puts;
@@ -680,6 +682,16 @@ bool marker_needs_deletion(struct txn *t, const NsChange *c, const NsInode *targ
 	while (m && !(m->stored && marker_covers_present(m) && c->since_ns < m->replaced_ns))
 		m = marker_above(t, m->directory);
 	return m != NULL;
+}
+
+bool marker_is_deleting_copy(struct txn *t, const char *directory)
+{
+	const NsMarker *m = txn_has(t, NS_INNER_COPIES) ? marker_find(t, directory) : nullptr;
+	bool exists = true;
+
+	if (m && m->has_previous)
+		(void)inode_nearest(t, directory, &exists);
+	return !exists;
 }
 
 bool marker_is_of_replacement(struct txn *t, const NsChange *c)

@@ -91,6 +91,7 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 	entry_add(t, dir->id, listed->name, n);
 	if (txn_has(t, NS_INCOMPLETE_MARKERS) && S_ISDIR(n->mode) && listed->hidden) {
 		n->stands_in = txn_has(t, NS_PREVIOUS_COPIES) && listed->stands_in && !stand_in_above(t, dir);
+		n->previous_is_inside = n->stands_in && listed->previous_is_inside;
 		inode_hide(t, n, true);
 	}
 	return n;
@@ -98,7 +99,10 @@ static NsInode *add(struct txn *t, const NsInode *dir, const NsInode *listed, ch
 
 static bool has_changes(struct txn *t, const char *path)
 {
-	return change_find(t, path) || change_exists_below(t, txn_printf(t, "%s/", path));
+	const char *directory = txn_printf(t, "%s/", path);
+
+	return change_find(t, path) || change_exists_below(t, directory) ||
+	       marker_is_deleting_copy(t, directory);
 }
 
 /* Whether the directory @listed, which the tree lacks, may have been listed only because of keys that Larder is deleting or has

@@ -15,6 +15,7 @@ void inode_hide(struct txn *t, NsInode *n, bool hidden)
 	txn_put_number(t, key_id(t, TABLE_HIDDEN, n->id), hidden);
 	n->hidden = hidden;
 	n->stands_in &= hidden;
+	n->previous_is_inside &= hidden;
 	inode_save(t, n);
 	(void)txn_note(t, NS_ITEM(NAME), n->parent, n->name, true);
 	(void)txn_note(t, NS_ITEM(NAMES), n->parent, "", true);
@@ -47,9 +48,11 @@ char *stand_in_store_path(struct txn *t, const NsInode *dir)
 
 	if (!top)
 		return path;
-	const char *parent = inode_path(t, inode_get(t, top->parent));
+	const char *around = inode_path(t, top->previous_is_inside ? top : inode_get(t, top->parent));
+
 	t->reply.stand_in = top->id;
-	return txn_printf(t, "%s" NS_PREVIOUS_PREFIX "%s", parent, path + strlen(parent));
+	return txn_printf(t, "%s" NS_PREVIOUS_PREFIX "%s%s", around, top->previous_is_inside ? "/" : "",
+			  path + strlen(around));
 }
 
 void inode_list_hidden(struct txn *t)
