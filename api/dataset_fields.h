@@ -63,7 +63,7 @@
 	X(ADDRESSING, "spec.sources[].s3.addressing", ENUM, "Auto", 0, 2, "Auto|Path|VirtualHost", ACTED,                          \
 	  "Bucket addressing style. Auto uses path style when an endpoint is set.")                                                \
 	X(CONNECTIONS, "spec.sources[].s3.connections", NUMBER, NULL, 1, 1024, NULL, ACTED,                                        \
-	  "Maximum connections to the store. The default grows with the node's cores, from 64.")                                   \
+	  "Maximum connections to the store. The default grows with the node's cores, from 128.")                                  \
 	X(REQUESTER_PAYS, "spec.sources[].s3.requesterPays", BOOL, NULL, 0, 1, NULL, ACTED,                                        \
 	  "Accept the charges for reading a Requester Pays bucket.")                                                               \
 	X(SKIP_ARCHIVED, "spec.sources[].s3.skipArchived", BOOL, NULL, 0, 1, NULL, ACTED,                                          \

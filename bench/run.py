@@ -62,7 +62,7 @@ def run_row(ctx, row, verbose):
     done.seconds = time.monotonic() - start
     done.cpu, done.load, done.steal = ctx.take_costs()
     done.peaks = ctx.watch.take_peaks()
-    if row.name not in ("far-model", "writable-stored") and not row.name.startswith("read-"):  # those have the buffers of a large node
+    if row.name not in ("far-model", "writable-stored", "writable-thread") and not row.name.startswith("read-"):  # buffers of a large node
         ctx.peak_node = max(ctx.peak_node, done.peaks.get("larder-node", 0))
     return done
 

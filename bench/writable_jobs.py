@@ -1,5 +1,6 @@
 """A writable Dataset beside the last release, the AWS CRT, and a read-only Dataset."""
 
+import collections
 import functools
 import os
 import pathlib
@@ -10,6 +11,7 @@ import far
 import jobs
 import machine
 import programs
+import reading
 import versus
 import writes
 from context import GIB, Context
@@ -40,6 +42,24 @@ def save_beside_release(ctx: Context) -> Figure:
         rates = take_turns(ctx.rounds, {"ours": lambda: timed_save(ctx, origin, run, jobs.LAYERS)[0],
                                         "release": lambda: timed_save(released, origin, run, jobs.LAYERS)[0]})
     return ratios(rates["ours"], rates["release"], "MB/s")
+
+
+def busiest_thread(ctx: Context) -> Figure:
+    def save() -> tuple[float, str]:
+        with programs.Larder(ctx, origin, "--cpus", "64", spec=writes.WRITE_BACK) as larder:
+            path = larder.mount / "saved.pt"
+            with reading.thread_seconds(larder.worker()) as seconds:
+                run("torch_save", path, jobs.LAYERS)
+                os.getxattr(path, "user.larder.flush")
+            ((name, most),) = collections.Counter(seconds).most_common(1)
+            gigabytes = path.stat().st_size / 1e9
+            path.unlink()
+            writes.flush(larder)
+        return most / gigabytes, name.split()[0]
+
+    with far.store(ctx, 1, {}) as (origin, _), far.clients(origin) as run, machine.BackedMemory(6 * GIB):
+        threads = [save() for _ in range(ctx.rounds)]
+    return Figure((seconds for seconds, _ in threads), sorted({name for _, name in threads}))
 
 
 def stored_beside_crt(ctx: Context) -> Figure:
@@ -82,6 +102,8 @@ def files_beside_read_only(key: str, ctx: Context) -> Figure:
 
 def register(row: Register) -> None:
     row("writable-save", "`torch.save` until it returns", "release 0.6.0", 1.25, 1.8)(save_beside_release)
+    row("writable-thread", "`torch.save` until stored with `--cpus 64`: the worker's busiest thread", "", 0.25, 0.08, False, "s/GB")(
+        busiest_thread)
     row("writable-stored", f"`torch.save` until stored, far store slowed {far.SLOWDOWN} times", "the AWS CRT with a finished file", 0.8, 1)(
         stored_beside_crt)
     row("writable-streamer", "The streamer on a writable mount, cold", "a read-only one", 0.9, 1)(streamer_beside_read_only)

@@ -416,6 +416,8 @@ static int handle(struct search *s, const Larder__V1__LeftoversRequest *q, const
 	if (*q->cluster && strcmp(cluster, q->cluster) != 0)
 		return 0;
 	l.cluster = cluster;
+	/* Its previous copy would go with it. Under format 6, this cluster does not show that. */
+	l.in_use |= directory && store_previous_place(&object) == PREVIOUS_INSIDE;
 	l.removed = q->remove && !l.in_use;
 	l.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)path};
 	r = l.removed ? remove_leftover(s, f->key, object.tag, path) : 0;

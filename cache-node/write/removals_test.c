@@ -424,6 +424,7 @@ static void open_file_is_removed(void)
 	struct volume_file *reader = NULL;
 	struct text read = {""};
 	unsigned node = (unsigned)below(NODES);
+	int64_t began_ns = fibers.now_ns;
 
 	start(2);
 	require_as_modeled(node, NAMES); /* a node reports its first open at once */
@@ -435,7 +436,10 @@ static void open_file_is_removed(void)
 		unlink_file(enter(0), 1);
 	else
 		move(enter(0), 3, 1);
-	require(delegations(), "nothing was delegated");
+	bool has_expired =
+		fibers.now_ns - began_ns > 10 * NS_PER_S; /* the listing, which a delegation needs */
+
+	require(delegations() || has_expired, "nothing was delegated");
 	require_stored_as_modeled();
 	fiber_sleep(30 * NS_PER_S);
 	(void)enter(node);

@@ -184,7 +184,7 @@ struct source_config {
 	bool is_queue;      /* see events/queue.h */
 	struct source_credential credential;
 	struct source_observer observer;
-	uint32_t connections_max; /* 0: 32 per thread of the loop, at least 64; opened on demand */
+	uint32_t connections_max; /* 0: 32 per thread of the loop, at least 128; opened on demand */
 	uint64_t requests_per_second, bandwidth; /* of requests sent, of body bytes; 0: no limit */
 	uint64_t write_bandwidth;                /* the same for the bodies of requests */
 	uint32_t party;             /* as which it competes for the node's link (links.h); 0: it does not */

@@ -69,6 +69,27 @@ def test_tensors_fetch_their_model_once_and_headers_do_not(origin, instance, dat
     assert fetched_in_the_end(origin, instance) < 3 * SIZE + MIB
 
 
+@pytest.mark.parametrize("kind", KINDS)
+def test_what_is_read_of_a_header_is_fetched_of_the_next_eight_shards(origin, instance, data, kind):
+    names = [f"model-{i:05}-of-00011.safetensors" for i in range(1, 12)]
+    origin.put(names[0], data)
+    for name in names[1:]:
+        os.link(origin.root / "bucket" / names[0], origin.root / "bucket" / name)
+    instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), ["--without", "hedging"])
+    origin.reset()
+    with open(instance.mount / names[0], "rb", 0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        assert os.pread(f.fileno(), 8, 0) == data[:8]
+        wait_for("the starts of the next shards", lambda: fetched(origin) >= 9 * MIB // 4)
+        assert os.pread(f.fileno(), 8, MIB) == data[MIB:MIB + 8]
+        wait_for("their headers", lambda: fetched(origin) >= 8 * 2 * MIB)
+    assert fetched(origin) <= 9 * 2 * MIB + MIB
+    with open(instance.mount / names[8], "rb", 0) as f:
+        os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+        assert os.pread(f.fileno(), 2 * MIB, 0) == data[:2 * MIB]
+    wait_for("the last two headers", lambda: fetched(origin) >= 10 * 2 * MIB)
+
+
 @pytest.mark.parametrize(("extra", "disk"), [(NEVER, "4Gi"), ("", "64Mi")], ids=["never", "larger-than-the-cache"])
 def test_no_other_shard_is_fetched(origin, instance, data, extra, disk):
     read_tensors(start(origin, instance, data, extra, disk)[0], data, 20)

@@ -40,13 +40,38 @@ def half_replaced(instance, origin):
 def test_another_cluster_shows_the_old_checkpoint_until_the_new_one_is_whole(half_replaced, instance, other, origin):  # noqa: F811
     root = other.start(writable(origin)).mount
     assert os.listdir(root) == ["last"] and files_of(root / "last") == OLD
-    other.cli("leftovers", "data", "--remove")
+    other.cli("leftovers", "data:/last", "--remove", check=1)
     assert files_of(half_replaced / "last/.larder-previous-") == OLD
     origin.heal()
     flush(instance)
     assert files_of(half_replaced) == {f"last/{name}": data for name, data in NEW.items()}
     other.cli("sync", "data", check=0)
     assert files_of(root / "last") == NEW
+
+
+def test_a_cluster_of_format_6_does_not_remove_the_previous_copy(half_replaced, other, origin):  # noqa: F811
+    other.start(writable(origin), ["--hold-format"])
+    other.cli("leftovers", "data:/last", "--remove", check=1)
+    assert files_of(half_replaced / "last/.larder-previous-") == OLD
+
+
+def test_a_deleted_directory_returns_for_the_keys_of_others_and_not_for_its_copy(instance, origin):
+    for name, data in OLD.items():
+        origin.put(f"last/{name}", data)
+    root, bucket = instance.start(writable(origin, extra="  freshness: {listings: 1h}\n")).mount, origin.root / "bucket"
+    origin.fault(match="PUT bucket/last/sub/optimizer", **DENIED)
+    origin.fault(match="DELETE bucket/.larder-incomplete-last", **DENIED)
+    replace(root, NEW)
+    await_states(instance, **{"last/sub/optimizer": "refused"})
+    shutil.rmtree(root / "last")
+    wait_for("the deletions", lambda: not any((bucket / "last" / name).exists() for name in OLD))
+    instance.cli("sync", "data", check=0)
+    assert os.listdir(root) == [] and files_of(bucket / "last/.larder-previous-") == OLD
+    origin.put("last/theirs", b"theirs")
+    origin.heal()
+    flush(instance)
+    instance.cli("sync", "data", check=0)
+    assert files_of(root) == files_of(bucket) == {"last/theirs": b"theirs"}
 
 
 def test_a_job_that_resumes_in_another_cluster_saves_again(half_replaced, instance, other, origin):  # noqa: F811

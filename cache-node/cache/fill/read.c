@@ -575,6 +575,7 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now, 
 	if (plan)
 		tell_plan(o, r, wasteful);
 	bool loads_model = is_for_reader(r) && weights_note_read(o, r, was_here);
+	bool reads_header = is_for_reader(r) && weights_note_header(o, r);
 	if (is_filling) {
 		if (!r->prefetch || workload_current)
 			o->workload = workload_claim();
@@ -596,6 +597,8 @@ static bool read_try(struct cache_object *o, struct cache_read *r, int64_t now, 
 	fetch_launch(&launch);
 	if (is_filling && is_for_reader(&range) && shuffled_rows_note(o, &range, hit))
 		prefetcher_report(PREFETCH_ROWS, o);
+	if (reads_header)
+		prefetcher_report(PREFETCH_NEXT_FILE, o);
 	if (loads_model || runs_library)
 		prefetcher_report(loads_model ? PREFETCH_MODEL : PREFETCH_LIBRARY, o);
 	if (expired || failed) {

@@ -1,5 +1,6 @@
 #include "cache-node/cache/table/weights.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cache-node/cache/table/coverage.h"
@@ -9,6 +10,10 @@
 #include "common/base/lock.h"
 #include "common/base/mem.h"
 
+/* A read of a header fetches the first; the kernel's read-ahead for a mapping of it fetches the second. */
+static constexpr uint64_t HEADER_READ_BYTES = UINT64_C(256) << 10;
+static constexpr uint64_t HEADER_MAPPED_BYTES = UINT64_C(2) << 20;
+
 /* Guarded by object.lock. The counters are those of struct weights_state. */
 struct weights {
 	struct weights_name name;
@@ -16,7 +21,7 @@ struct weights {
 	bool is_warming;
 	struct coverage *coverage; /* of any other file, from the first jump on */
 	uint64_t unproven_bytes;   /* read while its coverage had gaps */
-	uint64_t read_bytes, reported_bytes, offset;
+	uint64_t read_bytes, reported_bytes, offset, header_end;
 	uint32_t waits;
 	bool has_missed; /* since the last report */
 	int64_t muted_until_ns;
@@ -67,6 +72,7 @@ struct weights_state weights_state_of(struct cache_object *o)
 		s.is_recognized = o->weights->is_recognized;
 		s.reported_bytes = o->weights->reported_bytes;
 		s.offset = o->weights->offset;
+		s.header_end = o->weights->header_end;
 		s.waits = o->weights->waits;
 	}
 	return s;
@@ -115,6 +121,18 @@ bool weights_note_read(struct cache_object *o, const struct cache_read *r, bool 
 	w->has_missed = false;
 	w->reported_bytes = bytes;
 	return !o->bypass && !object_is_sealed(o) && clock_mono_ns() >= w->muted_until_ns;
+}
+
+bool weights_note_header(struct cache_object *o, const struct cache_read *r)
+{
+	struct weights *w = o->weights;
+	uint64_t end = r->offset + r->length <= HEADER_READ_BYTES ? HEADER_READ_BYTES : HEADER_MAPPED_BYTES;
+
+	if (!w || w->name.shards < 2 || r->offset >= HEADER_MAPPED_BYTES || w->header_end >= end ||
+	    strtoul(w->path + w->name.number_at, nullptr, 10) % WEIGHTS_HEADERS_AHEAD != 1)
+		return false;
+	w->header_end = end;
+	return !o->bypass && !object_is_sealed(o);
 }
 
 bool weights_note_wait(struct cache_object *o)

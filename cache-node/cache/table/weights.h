@@ -11,8 +11,9 @@
 #include "cache-node/cache/cache.h"
 
 #define WEIGHTS_FILE_BYTES_MIN \
-	(UINT64_C(16) << 20)                    /* read-ahead covers a smaller file in a few round trips */
-#define WEIGHTS_START_BYTES (UINT64_C(2) << 20) /* of tensors, from which on a file is being loaded */
+	(UINT64_C(16) << 20)                      /* read-ahead covers a smaller file in a few round trips */
+#define WEIGHTS_START_BYTES   (UINT64_C(2) << 20) /* of tensors, from which on a file is being loaded */
+#define WEIGHTS_HEADERS_AHEAD 8u                  /* shards whose headers are fetched together */
 
 struct weights;
 
@@ -30,6 +31,7 @@ struct weights_state {
 	uint64_t
 		read_bytes; /* that readers asked for, without metadata; a passed-through open counts as all of it */
 	uint64_t reported_bytes; /* of those, which caused the last report */
+	uint64_t header_end;     /* of a shard: up to about here its header was read */
 	bool is_recognized;      /* as a weights file */
 	uint64_t offset;         /* of the last such read */
 	uint32_t waits;          /* opens that have waited for all of it */
@@ -46,6 +48,9 @@ void weights_mute(struct cache_object *o, int64_t until_ns);
  * caller calls prefetcher_report() after unlocking. */
 bool weights_note_read(struct cache_object *o, const struct cache_read *r, bool hit);
 bool weights_note_wait(struct cache_object *o);
+
+/* Likewise. True if that read has raised header_end, which it does at most twice, and only in shards 1, 9, 17 and so on. */
+bool weights_note_header(struct cache_object *o, const struct cache_read *r);
 
 /* A reader was given the complete file. Under no lock. */
 void weights_note_passthrough(struct cache_object *o);

@@ -29,6 +29,8 @@ static void on_pattern(struct prefetch_observer *self, enum prefetch_kind kind, 
 		model_warm_start(TAKE(d), o);
 	else if (d && kind == PREFETCH_MODEL)
 		model_load_start(TAKE(d), o);
+	else if (d && kind == PREFETCH_NEXT_FILE)
+		model_headers_start(TAKE(d), o);
 	else if (d && kind == PREFETCH_LIBRARY)
 		code_load_library(d, o);
 	else if (d)

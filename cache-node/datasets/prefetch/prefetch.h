@@ -36,6 +36,11 @@ void warming_note_open(struct node_dataset *d, const struct manifest_entry *e, b
 /* Starts to load the model that @o is part of, unless that is running. Takes the reference of @d. */
 void model_load_start(struct node_dataset *d, struct cache_object *o);
 
+/* ---- model_headers.c ---- */
+
+/* Fetches of the shards after @o what was read of its header. Takes the reference of @d. */
+void model_headers_start(struct node_dataset *d, struct cache_object *o);
+
 /* ---- model_warm.c ---- */
 
 /* Watches the complete @o, which is open, and reads it into memory once its tensors are read. Takes the reference of @d. */

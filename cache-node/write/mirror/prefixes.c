@@ -51,31 +51,49 @@ static int collect_pending(struct volume *v, char *path, struct directory *ret)
 	return r;
 }
 
+/* 1 if a key in @range is neither in @c->pending nor in a previous copy, else 0 or -errno. */
+static int find_other_key(struct volume *v, const struct discovery *how, const struct discover_range *range,
+			  struct comparison *c, bool *ret_has_copy)
+{
+	struct err err = {0};
+
+	directory_done(&c->stored);
+	c->stored = (struct directory){};
+	c->last = mem_free(c->last);
+	int r = discover_keys(how, range, &c->stored, &c->last, &err);
+
+	if (r)
+		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
+	for (size_t i = 0; i < c->stored.count; i++) {
+		const struct vfs_attr e = vfs_record_attr(c->stored.items[i].record);
+
+		if (incomplete_is_in_copy(e.path, e.path_len, true))
+			*ret_has_copy = true;
+		else if (!directory_find(&c->pending, e.path, e.path_len))
+			return 1;
+	}
+	return 0;
+}
+
 /* 1 if the store has a key below the directory @path that has no pending change, else 0 or -errno. The changes are read first, so
  * that a deletion that ends meanwhile is in neither set or only in theirs. */
 static int has_other_keys(struct volume *v, const struct discovery *how, char *path)
 {
 	CLEANUP(comparison) struct comparison c = {0};
 	char key[NS_PATH_MAX + 1];
-	struct err err = {0};
+	bool has_copy = false;
 
 	if (store_key_of(path, key, NULL) != 0)
 		return 0;
 	CLEANUP(free_str) char *prefix = mem_printf("%s/", key);
-	int r = prefix ? collect_pending(v, path, &c.pending) : -ENOMEM;
-	if (r)
+	CLEANUP(free_str) char *after_copy = mem_printf("%s/" NS_PREVIOUS_PREFIX "%c", key, '/' + 1);
+	int r = prefix && after_copy ? collect_pending(v, path, &c.pending) : -ENOMEM;
+	struct discover_range range = {prefix, "", false, c.pending.count + 1};
+
+	if (r || (r = find_other_key(v, how, &range, &c, &has_copy)) != 0 || !has_copy || !c.last)
 		return r;
-	r = discover_keys(how, &(struct discover_range){prefix, "", false, c.pending.count + 1}, &c.stored,
-			  &c.last, &err);
-	if (r)
-		return volume_fail(v, "cannot list a directory of the store", err_words(&err, r));
-	for (size_t i = 0; i < c.stored.count; i++) {
-		const struct vfs_attr e = vfs_record_attr(c.stored.items[i].record);
-		if (!directory_find(&c.pending, e.path, e.path_len) &&
-		    !incomplete_is_in_copy(e.path, e.path_len, true))
-			return 1;
-	}
-	return 0;
+	range.after = after_copy;
+	return find_other_key(v, how, &range, &c, &has_copy);
 }
 
 int import_deleted_prefix(struct volume *v, const NsRequest *import, NsInode *listed)

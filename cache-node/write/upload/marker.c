@@ -342,6 +342,11 @@ int marker_store(struct claim *claim, const struct source_writer *w, const char 
 
 	if (!beside || !inside)
 		return -ENOMEM;
+	struct err why = {};
+	int r = c->previous ? source_discover(w, &why) : 0; /* whether the store has real directories */
+
+	if (r && !source_is_refusal(r))
+		return err_copy(err, r, &why);
 	if (c->previous == NS_PREVIOUS(RESTORE))
 		return restore_previous(&m);
 	return c->action == NS_ACTION(UNMARK) ? unmark(&m)

@@ -163,7 +163,7 @@ spec:
                               - VirtualHost
                             default: Auto
                           connections:
-                            description: Maximum connections to the store. The default grows with the node's cores, from 64.
+                            description: Maximum connections to the store. The default grows with the node's cores, from 128.
                             type: integer
                             format: int64
                             minimum: 1
@@ -983,7 +983,7 @@ spec:
                                   - VirtualHost
                                 default: Auto
                               connections:
-                                description: Maximum connections to the store. The default grows with the node's cores, from 64.
+                                description: Maximum connections to the store. The default grows with the node's cores, from 128.
                                 type: integer
                                 format: int64
                                 minimum: 1
