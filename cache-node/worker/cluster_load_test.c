@@ -83,7 +83,7 @@ static void a_load_takes_over_what_lost_nodes_owned(void **state)
 
 static void a_load_leaves_to_new_nodes_what_they_own(void **state)
 {
-	/* Only files that it had begun before the change can be too many. */
+	/* Only files that it had begun before the change can be too many: two for each connection. */
 	assert_in_range(load_across_a_change("grows", 1001, 2, 12), 1, FILES / 2 - FILES / 12 - 50);
 }
 

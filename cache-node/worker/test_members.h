@@ -336,7 +336,7 @@ static inline struct node_dataset *rig_add_dataset(const char *name, uint64_t fi
 	int len = snprintf(
 		text, sizeof text,
 		"apiVersion: larder.dev/v1alpha1\nkind: Dataset\nmetadata: {name: %s}\nspec:\n  sources:\n"
-		"    - {mountPath: /, anonymous: true, s3: {bucket: bucket, endpoint: 'http://127.0.0.1:%u'}}\n",
+		"    - {mountPath: /, anonymous: true, s3: {bucket: bucket, endpoint: 'http://127.0.0.1:%u', connections: 64}}\n",
 		name, rig.port);
 
 	rig.file_bytes = file_bytes;

@@ -21,7 +21,7 @@ from test_masters import Client, api, dataset, group, grpc  # noqa: F401
 ROOT_INODE = 1
 NEWEST_FORMAT = 7
 HELD_FORMAT = 6
-NODE_OF_0_5 = {"version": "0.5.0", "features": ["write", "write.format4", "write.format5"]}
+NODE_OF_0_5 = {"version": "0.5.0"}
 NODE_OF_0_6 = {"version": "0.6.0", "protocol": 6}
 
 
