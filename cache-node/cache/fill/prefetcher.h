@@ -75,7 +75,8 @@ void prefetcher_read(struct prefetcher *p, struct cache_object *o, struct cache_
 /* ---- patterns that the cache detects ---- */
 
 /* Called on a reader's thread, now and then while @o is read as PREFETCH_ROWS, PREFETCH_MODEL or PREFETCH_LIBRARY, and with
- * PREFETCH_NEXT_FILE for the header of a model's shard. @file has the id, size, key, validator, dataset and route of @o. Both are borrowed. */
+ * PREFETCH_NEXT_FILE for the header of a model's shard. @file has the id, size, key, validator, dataset and route of @o.
+ * Both are borrowed. */
 struct prefetch_observer {
 	void (*report)(struct prefetch_observer *self, enum prefetch_kind kind, struct cache_object *o,
 		       const struct cache_object_spec *file);

@@ -168,7 +168,7 @@ int mirror_check_log(struct volume *v, const NsInode *n)
 	return check_files(v, n, found->inode);
 }
 
-/* It imports nothing, since that could replace the file that the caller has seen, and is about to change, by one that it has not. */
+/* It imports nothing, since that could replace the file that the caller is about to change by one that it has not seen. */
 static int check_unknown_partner(struct volume *v, const NsInode *n, const char *suffix, bool is_log)
 {
 	if (is_log && !path_ends_with(n->object->path, suffix))
