@@ -205,6 +205,22 @@ def test_a_model_is_recognized_without_its_suffix(origin, instance):
         wait_for("the load", lambda: fetched(origin) >= 48 * MIB)
 
 
+@pytest.mark.parametrize("kind", KINDS)
+def test_shards_without_names_belong_together_if_they_are_open(origin, instance, data, kind):
+    blob = (2).to_bytes(8, "little") + b'{"' + data[10:]
+    for name in "abc":
+        origin.put(f"blobs/{name}", blob)
+    root = instance.start(s3_dataset(origin.endpoint, extra=KINDS[kind]), ["--without", "hedging"]).mount / "blobs"
+    origin.reset()
+    with open(root / "a", "rb", 0) as first, open(root / "c", "rb", 0) as second:
+        for f in first, second:
+            os.posix_fadvise(f.fileno(), 0, 0, os.POSIX_FADV_RANDOM)
+            assert f.read(10) == blob[:10]
+        read_tensors(root / "c", blob, 20)
+        wait_for("the other open shard", lambda: fetched(origin) >= 2 * SIZE)
+        assert fetched_in_the_end(origin, instance) < 2 * SIZE + MIB
+
+
 def test_an_open_that_waits_fetches_all_shards(origin, instance, data):
     start(origin, instance, data, WAIT)[2].open("rb").close()
     if not instance.metric("larder_opens_total", mode="passthrough"):

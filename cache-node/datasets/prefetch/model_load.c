@@ -1,6 +1,7 @@
 /*
  * Fetches the shards of a model ahead of the program that loads it (docs/design/fetching.md). Each model has a task while that
- * lasts. A shard of which this node keeps no copy is cached by its owners instead.
+ * lasts. Shards that are recognized only by their first bytes belong together if they are open in one directory. A shard of
+ * which this node keeps no copy is cached by its owners instead.
  */
 #include <errno.h>
 #include <pthread.h>
@@ -24,7 +25,10 @@
 #define POLL_NS              (10 * NS_PER_MS)
 
 struct loading_models {
-	const char *paths[16]; /* a path of each model that is being loaded, borrowed; or NULL */
+	struct loading_model {
+		const char *path; /* of one of its shards, borrowed; NULL: the entry is free */
+		bool is_unnamed;  /* as in the Hugging Face cache, whose files are named by their hashes */
+	} items[16];
 };
 
 const struct dataset_part model_load_part = {.size = sizeof(struct loading_models)};
@@ -42,8 +46,8 @@ struct shard {
 struct model_load {
 	struct node_dataset *dataset; /* a reference */
 	struct ring *ring;            /* a reference; may be NULL */
-	const char **slot;            /* in struct loading_models */
-	const char *path;             /* of the first shard that was read */
+	struct loading_model *slot;
+	const char *path; /* of the first shard that was read */
 	struct weights_name name;
 	uint64_t bytes; /* of all shards; an estimate until they are listed */
 	uint64_t read_bytes;
@@ -93,11 +97,18 @@ static int add_sibling(void *ctx, const struct manifest_found *f)
 
 	if (!s->entries_left-- || s->count == s->model->name.shards)
 		return -E2BIG;
-	if (!f || !weights_name_same_model(f->e.path, s->model->path))
+	bool is_unnamed = s->model->slot->is_unnamed;
+
+	if (!f || (is_unnamed ? f->e.size < WEIGHTS_FILE_BYTES_MIN
+			      : !weights_name_same_model(f->e.path, s->model->path)))
 		return 0;
 	int r = node_dataset_object(s->model->dataset, s->config, f, &o, NULL);
 	if (r)
 		return r;
+	if (is_unnamed && !(weights_is_open(o) && weights_state_of(o).is_recognized)) {
+		(void)cache_put(o);
+		return 0;
+	}
 	weights_watch(o, f->e.path);
 	s->own = o == s->model->shards->object ? s->count : s->own;
 	s->objects[s->count++] = o;
@@ -277,7 +288,7 @@ static void model_load_free(struct model_load *m)
 {
 	prefetcher_release(&m->prefetcher);
 	(void)pthread_mutex_lock(&m->dataset->lock);
-	*m->slot = NULL;
+	m->slot->path = NULL;
 	(void)pthread_mutex_unlock(&m->dataset->lock);
 	for (size_t i = 0; i < m->count; i++)
 		(void)cache_put(m->shards[i].object);
@@ -309,37 +320,59 @@ static void run(void *arg)
 	model_load_free(m);
 }
 
-/* A free entry of loading_models; NULL if there is none, or the model of @path has one already. */
-static const char **find_slot(struct node_dataset *d, const char *path)
+static size_t directory_len(const char *path)
+{
+	const char *slash = strrchr(path, '/');
+
+	return slash ? (size_t)(slash - path) + 1 : 0;
+}
+
+static bool is_same_model(struct loading_model a, struct loading_model b)
+{
+	size_t len = directory_len(a.path);
+
+	return a.is_unnamed && b.is_unnamed ? len == directory_len(b.path) && memcmp(a.path, b.path, len) == 0
+					    : weights_name_same_model(a.path, b.path);
+}
+
+/* A free entry of loading_models; NULL if there is none, or @model has one already. */
+static struct loading_model *find_slot(struct node_dataset *d, struct loading_model model)
 {
 	struct loading_models *models = d->parts[PART_MODEL_LOAD];
-	const char **slot = NULL;
+	struct loading_model *slot = NULL;
 
-	for (size_t i = 0; warming_is_allowed(d) && i < LENGTH(models->paths); i++) {
-		if (!models->paths[i])
-			slot = &models->paths[i];
-		else if (weights_name_same_model(models->paths[i], path))
+	for (size_t i = 0; warming_is_allowed(d) && i < LENGTH(models->items); i++) {
+		if (!models->items[i].path)
+			slot = &models->items[i];
+		else if (is_same_model(models->items[i], model))
 			return NULL;
 	}
 	return slot;
 }
 
 /* Takes a slot and the reference of @d, unless it returns NULL. */
-static struct model_load *model_load_new(struct node_dataset *d, const char *path)
+static struct model_load *model_load_new(struct node_dataset *d, const struct weights_state *first)
 {
 	struct weights_name name;
+	const struct loading_model model = {first->path,
+					    !weights_name_parse(first->path, &name) && first->is_recognized};
+	uint64_t bytes = first->file.size * name.shards;
 
-	(void)weights_name_parse(path, &name);
+	if (model.is_unnamed)
+		name = (struct weights_name){.shards = WEIGHTS_SHARDS_MAX,
+					     .number_at = directory_len(model.path)};
 	LOCK_GUARD(&d->lock);
-	const char **slot = find_slot(d, path);
+	struct loading_model *slot = find_slot(d, model);
 	struct model_load *m = slot ? mem_calloc(1, sizeof *m + name.shards * sizeof *m->shards) : NULL;
 	if (!m)
 		return NULL;
+	*slot = model;
 	m->dataset = d;
 	m->prefetcher.kind = PREFETCH_MODEL;
 	m->slot = slot;
-	m->path = *slot = path;
+	m->path = model.path;
 	m->name = name;
+	m->bytes = bytes;
 	m->is_listed = name.shards == 1;
 	return m;
 }
@@ -347,7 +380,7 @@ static struct model_load *model_load_new(struct node_dataset *d, const char *pat
 void model_load_start(struct node_dataset *d, struct cache_object *o)
 {
 	struct weights_state state = weights_state_of(o);
-	struct model_load *m = model_load_new(d, state.path);
+	struct model_load *m = model_load_new(d, &state);
 
 	if (!m) {
 		(void)datasets_unref(d);
@@ -360,7 +393,6 @@ void model_load_start(struct node_dataset *d, struct cache_object *o)
 	state.read_bytes -= MIN(state.read_bytes, MAX(state.reported_bytes, WEIGHTS_START_BYTES));
 	state.waits = 0;
 	m->shards[m->count++] = (struct shard){.object = cache_ref(o), .state = state};
-	m->bytes = state.file.size * m->name.shards;
 	m->ring = node_dataset_ring(d);
 	if (!is_trusted || !reserve(m) || task_spawn("model-load", d->name, run, m) != 0)
 		model_load_free(m);
