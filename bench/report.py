@@ -14,7 +14,8 @@ VERDICTS = {"goal": "meets target", "must": "meets floor", "missed": "**misses f
 # Rows that miss their floor, or lie within noise of it, at a limit that bench/README.md names. Only a figure beyond these bounds
 # fails the run. Each is a little worse than the worst round that a release has measured.
 GUARDS = {"far-model": 0.55, "versus-large": 1.1, "versus-large-again": 0.55, "versus-find": 1.4, "versus-ls-warm": 0.5,
-          "versus-create": 1.4, "versus-rm": 0.3, "versus-git": 0.65, "versus-tar-stored": 0.44, "versus-rename": 2.5}
+          "versus-create": 1.4, "versus-rm": 0.3, "versus-git": 0.65, "versus-tar-stored": 0.44, "versus-rename": 2.5,
+          "job-load": 1, "job-nodes": 2.5, "read-unnamed": 0.75, "read-epoch": 0.55, "writable-save": 0.9}
 
 
 def number(value):
