@@ -1,3 +1,4 @@
+#include "cache-node/sync/incomplete.h"
 #include "cache-node/write/leftovers.h"
 
 #include <inttypes.h>
@@ -60,14 +61,12 @@ static enum previous_place place_of(const char *previous)
 /* The key of that directory's marker, or NULL. */
 static char *marker_of_previous(const char *key)
 {
-	bool is_inside = place_of(key) == PREVIOUS_INSIDE;
-	CLEANUP(free_str)
-	char *beside = mem_strndup(key, is_inside ? (size_t)(name_of(key) - key) - 1 : strlen(key));
-	const char *name = beside ? name_of(beside) : nullptr;
+	const char *name = name_of(key);
 
-	return name ? mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)(name - beside), beside,
-				 name + (is_inside ? 0 : strlen(NS_PREVIOUS_PREFIX)))
-		    : nullptr;
+	if (place_of(key) == PREVIOUS_INSIDE)
+		return incomplete_marker_of(key, (size_t)(name - key) - 1);
+	return mem_printf("%.*s" NS_MARKER_PREFIX "%s", (int)(name - key), key,
+			  name + strlen(NS_PREVIOUS_PREFIX));
 }
 
 static bool is_kept(const char *key)
@@ -416,7 +415,7 @@ static int handle(struct search *s, const Larder__V1__LeftoversRequest *q, const
 	if (*q->cluster && strcmp(cluster, q->cluster) != 0)
 		return 0;
 	l.cluster = cluster;
-	/* Its previous copy would go with it. Under format 6, this cluster does not show that. */
+	/* Removing the directory would delete the previous copy inside it, which a cluster at format 6 does not show. */
 	l.in_use |= directory && store_previous_place(&object) == PREVIOUS_INSIDE;
 	l.removed = q->remove && !l.in_use;
 	l.path = (ProtobufCBinaryData){strlen(path), (uint8_t *)path};

@@ -63,6 +63,11 @@ static bool outdates(const struct member *m, const struct member *other)
 	return false;
 }
 
+static bool is_mismatched(const struct member *a, const struct member *b)
+{
+	return outdates(a, b) || outdates(b, a);
+}
+
 int store_log_is_mismatched(const struct source_writer *writer, const char *key, struct err *err)
 {
 	const char *suffix = path_database_log_suffix(key);
@@ -79,7 +84,7 @@ int store_log_is_mismatched(const struct source_writer *writer, const char *key,
 		return r == -ENOENT || r == -EINVAL ? 0 : err_copy(err, r, &why);
 	(void)tag_parse(log.found.tag, &log.tag);
 	(void)tag_parse(database.found.tag, &database.tag);
-	return outdates(&log, &database) || outdates(&database, &log);
+	return is_mismatched(&log, &database);
 }
 
 static int refuse(struct volume *v, const struct member *log, const struct member *database)
@@ -119,7 +124,7 @@ static int compare(struct volume *v, const NsInode *log_file, const NsInode *dat
 
 	if (r || (r = look_at(v, &database)) != 0)
 		return r;
-	if (outdates(&log, &database) || outdates(&database, &log))
+	if (is_mismatched(&log, &database))
 		return refuse(v, &log, &database);
 	*matched = key;
 	return 0;
@@ -179,7 +184,7 @@ static int check_unknown_partner(struct volume *v, const NsInode *n, const char 
 
 	if (r || !partner.is_current || !partner.found.size || (r = look_at(v, &own)) != 0)
 		return r;
-	if (!outdates(&own, &partner) && !outdates(&partner, &own))
+	if (!is_mismatched(&own, &partner))
 		return 0;
 	return is_log ? refuse(v, &own, &partner) : refuse(v, &partner, &own);
 }
@@ -203,10 +208,11 @@ static int check_partner(struct volume *v, const NsInode *n, const char *suffix,
 
 static int check_pair(struct volume *v, const NsInode *n, bool asks_for_logs)
 {
+	const char *own_suffix = log_suffix_of(n);
 	int r = 0;
 
 	if (path_database_log_suffix(n->name))
-		return log_suffix_of(n) ? check_partner(v, n, log_suffix_of(n), true, true) : 0;
+		return own_suffix ? check_partner(v, n, own_suffix, true, true) : 0;
 	if (!n->imported_bytes || !is_stored_data(n))
 		return 0;
 	for (const char *const *suffix = database_log_suffixes; !r && *suffix; suffix++)

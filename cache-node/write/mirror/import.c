@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cache-node/sync/incomplete.h"
 #include "cache-node/vfs/discover.h"
 #include "cache-node/write/flat_listing.h"
 #include "cache-node/write/mirror/private.h"
@@ -165,15 +166,12 @@ static int check_previous_copy(struct import *m)
 	if (!name)
 		return 0;
 	const char *rest = name + strlen(NS_PREVIOUS_PREFIX);
-
-	if (*rest == '/' && name != m->path) { /* the directory around it is the marked one */
-		for (name--; name != m->path && name[-1] != '/';)
-			name--;
-		rest = name;
-	}
+	size_t parent_len = (size_t)(name - m->path);
+	bool is_inside = *rest == '/' && parent_len;
 	CLEANUP(free_str)
-	char *path = mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)(name - m->path), m->path,
-				(int)strcspn(rest, "/"), rest);
+	char *path = is_inside ? incomplete_marker_of(m->path, parent_len - 1)
+			       : mem_printf("%.*s" NS_MARKER_PREFIX "%.*s", (int)parent_len, m->path,
+					    (int)strcspn(rest, "/"), rest);
 	int r = path ? store_key_of(path, key, NULL) : -ENOMEM;
 
 	if (r || (r = ask_for_marker(m->volume, key)) != UNMARKED)
