@@ -48,7 +48,9 @@ static int look_at(struct volume *v, struct member *m)
 	if (m->is_current)
 		(void)tag_parse(m->found.tag, &m->tag);
 	/* S3 refuses to say that a key is missing unless the credentials may list the whole bucket. */
-	if (!r || is_absent(r) || (!m->file && source_is_refusal(r)) || r == -EINTR)
+	bool is_missing = m->file ? r == -ENOENT : is_absent(r) || source_is_refusal(r);
+
+	if (!r || is_missing || r == -EINTR)
 		return r == -EINTR ? r : 0;
 	return volume_fail(v, "cannot check whether a log matches its database", err_words(&err, r));
 }
