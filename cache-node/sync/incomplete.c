@@ -157,8 +157,7 @@ char *incomplete_warning(const struct incomplete *set)
 	if (all.count)
 		text = mem_printf("syncs leave directories as they were while they are being uploaded: "
 				  "\"%.300s\"%s; if an upload was abandoned,"
-				  " larder leftovers of a writable dataset names its " NS_MARKER_PREFIX
-				  "NAME",
+				  " run larder leftovers on a writable dataset with the same source",
 				  all.items[0].key, more);
 	changed_keys_done(&all);
 	return text;

@@ -1,6 +1,6 @@
 /*
- * A loader reads the headers of a model's shards one after another, at a round trip or two each. So what it reads of one header is
- * fetched of the next shards too. Only every eighth shard starts that, so no header is fetched for several of them.
+ * A loader reads the headers of a model's shards one after another, at a round trip or two each. So when it reads one header, the
+ * same range of the next eight shards is prefetched. Only every eighth shard starts that, so each header is prefetched once.
  */
 #include <errno.h>
 #include <string.h>
